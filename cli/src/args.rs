@@ -40,7 +40,7 @@ pub(crate) use cluster::{BalanceMode, Cluster, LostEvents};
 pub(crate) use consume::{Consume, PositionOrFormat};
 pub(crate) use dead_letters::{GroupLetterArgs, LetterArgs};
 pub(crate) use mirror::{Mirror, MirrorDefinition, MirrorStop};
-pub(crate) use produce::{ColumnType, CsvArgs, Input, Produce};
+pub(crate) use produce::{ColumnType, CsvArgs, DecimalSeparator, Input, Produce};
 pub(crate) use queue::{ConsumeQueue, MessageArgs, Queue};
 pub(crate) use remote::{ListRemote, RebuildManifest, Remote, TakeOverRemote};
 pub(crate) use schedule::{Schedule, ScheduleArgs};

@@ -39,6 +39,10 @@ impl<R: AsyncBufRead + Unpin> Chunks<R> {
         Self { input, encoding: None, raw: Vec::new(), is_end: false }
     }
 
+    pub(crate) fn is_utf16(&self) -> bool {
+        matches!(self.encoding, Some(Encoding::Utf16(_)))
+    }
+
     /// Returns more of the input, or `None` at its end. Cancel safe.
     pub(crate) async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut text = Vec::new();
@@ -86,6 +90,10 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
             embedded_boms: 0,
             has_cr_line_endings: false,
         }
+    }
+
+    pub(crate) fn is_utf16(&self) -> bool {
+        self.chunks.is_utf16()
     }
 
     /// Returns the 1-based number of the line that was last read or failed.

@@ -20,7 +20,7 @@ use highwater_client::views::record::{HeaderView, Text};
 use highwater_client::views::topic::TopicSummaryView;
 use highwater_client::{
     Ack, ClusterInfo, Event, Header, NodeDescription, PartitionDescription, PlannedMove,
-    QuarantinedReplica, RebalancePlan, TopicDescription, TopicListing, TopicOption,
+    QuarantinedReplica, RebalancePlan, Record, TopicDescription, TopicListing, TopicOption,
 };
 use highwater_schemas::SchemaType;
 use serde::Serialize;
@@ -121,6 +121,28 @@ impl<'a> From<&'a Event> for RecordView<'a> {
             headers: headers(&event.headers),
             key_schema_id: None,
             value_schema_id: None,
+        }
+    }
+}
+
+/// An event of the input, as `produce --dry-run` prints it.
+#[derive(Debug, Serialize)]
+pub(crate) struct InputRecordView<'a> {
+    line: u64,
+    timestamp_ms: Option<i64>,
+    key: Option<Text<'a>>,
+    value: Option<Text<'a>>,
+    headers: Vec<HeaderView<'a>>,
+}
+
+impl<'a> InputRecordView<'a> {
+    pub(crate) fn new(line: u64, record: &'a Record) -> Self {
+        Self {
+            line,
+            timestamp_ms: record.timestamp_ms,
+            key: record.key.as_ref().map(Into::into),
+            value: record.value.as_ref().map(Into::into),
+            headers: headers(&record.headers),
         }
     }
 }

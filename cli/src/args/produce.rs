@@ -16,7 +16,7 @@ pub(crate) enum Input {
     /// Objects with "key", "value", "headers" and "timestamp_ms", or an array of them.
     #[value(alias = "ndjson", alias = "jsonl")]
     Json,
-    /// A table with a header row. Each further row becomes a JSON object.
+    /// A table. Each row below its header becomes a JSON object.
     #[value(alias = "tsv")]
     Csv,
 }
@@ -28,6 +28,15 @@ pub(crate) enum ColumnType {
     Number,
     Boolean,
     Json,
+}
+
+/// The character before the fraction of a number in CSV.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum DecimalSeparator {
+    #[value(alias = ".")]
+    Point,
+    #[value(alias = ",")]
+    Comma,
 }
 
 /// The options of `--input csv`.
@@ -44,6 +53,19 @@ pub(crate) struct CsvArgs {
     /// type in --value-schema, or else string.
     #[arg(long = "column-type", value_name = "NAME=TYPE", value_parser = parse_column_type)]
     pub(crate) column_types: Vec<(String, ColumnType)>,
+    /// With csv: the first row is data. The columns are column1, column2 and so on.
+    #[arg(long, conflicts_with = "has_header")]
+    pub(crate) no_header: bool,
+    /// With csv: the names of the columns. The first row is then data, unless --has-header is given.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub(crate) columns: Vec<String>,
+    /// With csv: the first row is a header, even if it looks like data.
+    #[arg(long)]
+    pub(crate) has_header: bool,
+    /// With csv: point for numbers like 1234.5, or comma for 1.234,5. Default: detected from the
+    /// first rows.
+    #[arg(long, value_name = "NAME", value_enum)]
+    pub(crate) decimal_separator: Option<DecimalSeparator>,
 }
 
 #[derive(Debug, Args)]
@@ -69,6 +91,9 @@ pub(crate) struct Produce {
     pub(crate) input: Input,
     #[command(flatten)]
     pub(crate) csv: CsvArgs,
+    /// Check all of the input, and print its first events instead of publishing them.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
     /// Partition for every event. Default: chosen by key.
     #[arg(short = 'p', long)]
     pub(crate) partition: Option<u32>,

@@ -8,6 +8,7 @@ mod csv;
 mod encoding;
 mod json;
 mod lines;
+mod preview;
 mod records;
 mod schedule;
 mod transaction;
@@ -74,6 +75,9 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
     let encoders =
         session.with_timeout("looking up the schema", Encoders::fetch(&client, &produce)).await?;
     let records = records::read(&produce, encoders, is_compacted(&topic.config));
+    if produce.dry_run {
+        return preview::run(session, &produce.topic, records).await;
+    }
     if produce.condition.is_set() {
         return conditional::run(session, &client, &produce, records, topic.partitions.len()).await;
     }

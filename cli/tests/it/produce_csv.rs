@@ -5,6 +5,7 @@ use std::process::Output;
 use crate::backup::assert_exit;
 use crate::cluster::Cluster;
 use crate::schemas::register;
+use crate::{stderr, stdout};
 
 fn start() -> Cluster {
     let cluster = Cluster::start();
@@ -59,6 +60,86 @@ fn every_dialect_gives_the_same_events() {
 }
 
 #[test]
+fn chosen_reading_is_reported() {
+    let cluster = &start();
+    let avro = r#"{"type": "record", "name": "Row", "fields": [{"name": "n", "type": "double"}]}"#;
+    register(cluster, "avro", avro, &["--type", "avro"]);
+    for (options, file, second, report) in [
+        (
+            "",
+            "\"a\", \"b\"\n1, \"x\"\n2, \"y, z\" \n",
+            r#"{"a":"2","b":"y, z"}"#,
+            "columns: 'a', 'b'",
+        ),
+        (
+            "",
+            "a, b;c\nx, y;1\nz;2\n",
+            r#"{"a, b":"z","c":"2"}"#,
+            "separator ';', a header on line 1",
+        ),
+        ("", "a\nx;y\nz\n", r#"{"a":"z"}"#, "1 column: 'a'"),
+        ("", "a,b\n1,2\n3\n", r#"{"a":"3","b":""}"#, "1 row had too few cells, first on line 3"),
+        ("--no-header", "1,2\n3,4\n", r#"{"column1":"3","column2":"4"}"#, "no header"),
+        ("--columns a,b", "1,2\n3,4\n", r#"{"a":"3","b":"4"}"#, "no header"),
+        ("--has-header", "1,2\n3,4\n5,6\n", r#"{"1":"5","2":"6"}"#, "a header on line 1"),
+        (
+            "--column-type n=number",
+            "a;n\nx;4,50\ny;1.234\n",
+            r#"{"a":"y","n":1234}"#,
+            "decimal commas",
+        ),
+        (
+            "--column-type n=number",
+            "a;n\nx;4.50\ny;1.234\n",
+            r#"{"a":"y","n":1.234}"#,
+            "'n' (number)",
+        ),
+        ("--value-schema avro", "n;\n1.234;\n4,5;\n", r#"{"n":4.5}"#, "decimal commas"),
+    ] {
+        assert_exit(&produce(cluster, &format!("{options} --dry-run"), file), 0, report);
+        assert_eq!(published(cluster, options, file)[1], second, "{file}");
+    }
+}
+
+#[test]
+fn dry_run_checks_all_input_and_publishes_nothing() {
+    let cluster = &start();
+    let preview = |options: &str, input: &str| {
+        let command = format!("produce rows --dry-run {options}");
+        cluster.produce(&Vec::from_iter(command.split(' ')), input.as_bytes())
+    };
+    for (options, head, row, invalid) in [
+        ("--input csv --key-column k", "k\n", "a\n", "\"a"),
+        ("--input json", "", "{\"key\": \"a\", \"value\": 1}\n", "{\"kye\": 1}"),
+        ("--key-separator :", "", "a:1\n", "b"),
+    ] {
+        let input = format!("{head}{}", row.repeat(200));
+        let shown = preview(&format!("{options} -o json"), &input);
+        assert!(stderr(&shown).ends_with("would publish 200 events to rows\n"), "{shown:?}");
+        let events: Vec<serde_json::Value> = serde_json::from_str(&stdout(&shown)).unwrap();
+        assert_eq!((events.len(), &events[4]["key"]), (5, &"a".into()));
+        assert_exit(&preview(options, &(input + invalid)), 2, "line 20");
+    }
+    assert_eq!(cluster.run_ok(&["consume", "rows"]), "");
+}
+
+#[test]
+fn hint_for_resuming_converts_utf_16() {
+    let cluster = &start();
+    for (options, text) in [
+        ("--key-separator :", "a:1\nb\n"),
+        ("--input json", "{\"value\": 1}\n{\"kye\": 1}\n"),
+        ("--input csv --no-header", "1,2\n3,4,5\n"),
+    ] {
+        let file = format!("\u{feff}{text}");
+        let file = Vec::from_iter(file.encode_utf16().flat_map(u16::to_le_bytes));
+        let arguments = Vec::from_iter(["produce", "rows"].into_iter().chain(options.split(' ')));
+        let hint = "iconv -f UTF-16 -t UTF-8 FILE | tail -n +2";
+        assert_exit(&cluster.produce(&arguments, &file), 2, hint);
+    }
+}
+
+#[test]
 fn types_come_from_the_options_or_the_schema() {
     let cluster = &start();
     let avro = r#"{"type": "record", "name": "Row", "fields": [{"name": "id", "type": "string"},
@@ -85,9 +166,9 @@ fn types_come_from_the_options_or_the_schema() {
 #[test]
 fn invalid_file_is_rejected_with_its_line() {
     let cluster = &start();
-    let cases: [(&str, &[u8], &str); 15] = [
+    let cases: [(&str, &[u8], &str); 19] = [
         ("", b"a,b\n1,2,3\n", "line 2 has 3 cells, but the header on line 1 has 2"),
-        ("--transaction t", b"a,b\r\n\"1\r\n\",2\r\n3", "line 4 has 1 cell,"),
+        ("--transaction t", b"a,b\r\n\"1\r\n\",2\r\n3,4,5", "line 4 has 3 cells,"),
         ("", b"a, a\n1,2\n", "two columns named 'a'"),
         ("--key-column id", b"ID;Id\n", "the header has 'ID', 'Id'"),
         ("", b"a,b\n1,\"2\n3,4\n", "line 2 has a quote that is not closed"),
@@ -100,12 +181,20 @@ fn invalid_file_is_rejected_with_its_line() {
         ("", b"a,b\na,b\n", "line 2 repeats the header"),
         ("", b"a;b,c\n1;2,5\n", "can be ',' or ';'"),
         ("--column-type a=number", b"a\n007\n", "line 2, column 'a': expected a number"),
+        ("", b"Name, Vorname;Betrag, EUR\nMeier, Anna;4,50\n", "can be ',' or ';'"),
+        ("", b"1,2027-01-03,4.50\n2,2027-01-14,12.00\n", "line 1 looks like data"),
+        ("--columns a", b"1,2\n", "line 1 has 2 cells, but the table has 1 column"),
+        ("--column-type b=number", b"a;b\nx;1.234\n", "choose --decimal-separator"),
         ("-k a", b"a\n1\n", "--key-column"),
     ];
     for (options, file, message) in cases {
         assert_exit(&produce(cluster, options, file), 2, message);
     }
     assert_eq!(cluster.run_ok(&["consume", "rows"]), "");
-    assert_exit(&produce(cluster, "", "a,b\n1,2\n3\n"), 2, "the header and the rows from line 3");
+    assert_exit(
+        &produce(cluster, "", "a,b\n1,2\n3,4,5\n"),
+        2,
+        "the header and the rows from line 3",
+    );
     assert_exit(&produce(cluster, "--key-column A", "a,b\n,2\n"), 0, "1 row got no key");
 }

@@ -75,7 +75,7 @@ impl JsonReader {
 
     fn move_to(&mut self, line: u64) {
         self.position = match self.parser.resume_line() {
-            Some(start) => (start, Resume::Lines),
+            Some(start) => (start, Resume::lines(self.chunks.is_utf16())),
             None => (line, Resume::Events),
         };
     }

@@ -102,7 +102,7 @@ impl Reader for LineReader {
     }
 
     fn position(&self) -> (u64, Resume) {
-        (self.blank_line.unwrap_or(self.lines.number()), Resume::Lines)
+        (self.blank_line.unwrap_or(self.lines.number()), Resume::lines(self.lines.is_utf16()))
     }
 }
 

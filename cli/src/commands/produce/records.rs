@@ -46,7 +46,7 @@ impl From<Record> for Entry {
 pub(super) struct InputPosition {
     /// The number of earlier records.
     pub(super) index: u64,
-    line: u64,
+    pub(super) line: u64,
     resume: Resume,
 }
 
@@ -55,10 +55,18 @@ pub(super) struct InputPosition {
 pub(super) enum Resume {
     #[default]
     Lines,
+    /// The same, but `tail` would split a character and remove the byte order mark.
+    Utf16Lines,
     /// The earlier lines, except for the header.
     Rows,
     /// The earlier elements of an array.
     Events,
+}
+
+impl Resume {
+    pub(super) fn lines(is_utf16: bool) -> Self {
+        if is_utf16 { Self::Utf16Lines } else { Self::Lines }
+    }
 }
 
 impl InputPosition {
@@ -69,6 +77,9 @@ impl InputPosition {
             Resume::Lines => {
                 format!("all earlier lines were {done}: resume with 'tail -n +{line} FILE'")
             }
+            Resume::Utf16Lines => format!(
+                "all earlier lines were {done}: resume with 'iconv -f UTF-16 -t UTF-8 FILE | tail -n +{line}'"
+            ),
             Resume::Rows => format!(
                 "all earlier rows were {done}: resume with the header and the rows from line {line} on"
             ),
@@ -88,7 +99,9 @@ impl fmt::Display for InputPosition {
 /// Rejects options that do not apply to the input's format.
 pub(super) fn check_options(produce: &Produce) -> Result<(), Failure> {
     if produce.input != Input::Csv && produce.csv != CsvArgs::default() {
-        return Err(Failure::usage("--key-column, --separator and --column-type need --input csv"));
+        return Err(Failure::usage(
+            "the options for columns, separators and header rows need --input csv",
+        ));
     }
     if produce.key_separator.as_deref() == Some("") {
         return Err(Failure::usage("--key-separator is empty"));
@@ -106,7 +119,8 @@ pub(super) fn check_options(produce: &Produce) -> Result<(), Failure> {
 pub(super) fn read(produce: &Produce, encoders: Encoders, needs_keys: bool) -> Records<'_> {
     let stdin = BufReader::with_capacity(1 << 16, tokio::io::stdin());
     let headers = produce.headers.iter().map(|(key, value)| Header::new(key, value.clone()));
-    let pipeline = Pipeline { headers: headers.collect(), encoders, needs_keys, index: 0 };
+    let (headers, is_dry_run) = (headers.collect(), produce.dry_run);
+    let pipeline = Pipeline { headers, encoders, needs_keys, is_dry_run, index: 0 };
     let encoders = &pipeline.encoders;
     match produce.input {
         Input::Lines => records(LineReader::new(stdin, produce), pipeline),
@@ -135,6 +149,8 @@ struct Pipeline {
     headers: Vec<Header>,
     encoders: Encoders,
     needs_keys: bool,
+    /// Checks that records can be encoded, but leaves them readable.
+    is_dry_run: bool,
     index: u64,
 }
 
@@ -154,7 +170,8 @@ impl Pipeline {
             )),
             Ok(mut entry) => {
                 entry.record.headers.extend_from_slice(&self.headers);
-                self.encoders.encode(line, entry).await
+                let readable = self.is_dry_run.then(|| entry.record.clone());
+                self.encoders.encode(line, entry).await.map(|encoded| readable.unwrap_or(encoded))
             }
             Err(failure) => Err(failure),
         };

@@ -7,13 +7,16 @@ use highwater_schemas::{Encoder, SchemaType};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use crate::args::ColumnType;
+use super::numbers;
+use crate::args::{ColumnType, DecimalSeparator};
 use crate::commands::produce::encoding::Encoding;
 
 /// How the cells of one column become JSON.
 #[derive(Clone, Copy)]
 pub(super) struct CellFormat {
-    column_type: ColumnType,
+    pub(super) column_type: ColumnType,
+    /// Also set for a string from which the schema's encoder reads a number.
+    pub(super) has_numbers: bool,
     empty: EmptyCell,
 }
 
@@ -27,17 +30,21 @@ enum EmptyCell {
 
 impl CellFormat {
     pub(super) const TEXT: Self =
-        Self { column_type: ColumnType::String, empty: EmptyCell::String };
+        Self { column_type: ColumnType::String, has_numbers: false, empty: EmptyCell::String };
 
     pub(super) fn set_type(&mut self, column_type: ColumnType) {
-        self.column_type = column_type;
+        (self.column_type, self.has_numbers) = (column_type, column_type == ColumnType::Number);
         if column_type != ColumnType::String && self.empty == EmptyCell::String {
             self.empty = EmptyCell::Null;
         }
     }
 
     /// Returns a cell's JSON, or `None` to omit it. The error is what was expected.
-    pub(super) fn to_json(self, cell: &str) -> Result<Option<Cow<'_, str>>, &'static str> {
+    pub(super) fn to_json(
+        self,
+        cell: &str,
+        decimal_separator: Option<DecimalSeparator>,
+    ) -> Result<Option<Cow<'_, str>>, &'static str> {
         let text = if self.column_type == ColumnType::String { cell } else { cell.trim() };
         if text.is_empty() {
             return Ok(match self.empty {
@@ -47,13 +54,15 @@ impl CellFormat {
             });
         }
         let is_json = || serde_json::from_str::<IgnoredAny>(text).is_ok();
-        let is_numeric = text.starts_with(|first: char| first == '-' || first.is_ascii_digit());
+        let number = || numbers::to_json(text.trim(), decimal_separator);
         Ok(Some(match self.column_type {
-            ColumnType::String => Value::from(text).to_string().into(),
-            ColumnType::Number if is_numeric && is_json() => text.into(),
-            ColumnType::Number => {
-                return Err("a number such as -1234.5, without leading zeros, commas or a unit");
-            }
+            ColumnType::String => match self.has_numbers.then(number) {
+                Some(Ok(number)) => Value::from(number).to_string().into(),
+                Some(Err(numbers::AMBIGUOUS)) => return Err(numbers::AMBIGUOUS),
+                // The encoder knows further forms, such as `NaN`.
+                Some(Err(_)) | None => Value::from(text).to_string().into(),
+            },
+            ColumnType::Number => number()?.into(),
             ColumnType::Boolean => match text.to_ascii_lowercase().as_str() {
                 "true" | "t" | "yes" | "1" => "true".into(),
                 "false" | "f" | "no" | "0" => "false".into(),
@@ -106,7 +115,9 @@ impl<'a> SchemaFields<'a> {
         } else {
             EmptyCell::Omitted
         };
-        CellFormat { column_type, empty }
+        let has_numbers = column_type == ColumnType::Number
+            || (!is_text && has(&["int", "long", "float", "double", "decimal", "scalar"]));
+        CellFormat { column_type, has_numbers, empty }
     }
 
     fn types_of(&self, name: &str) -> Vec<&str> {
@@ -139,7 +150,7 @@ fn type_names(declaration: &Value) -> Vec<&str> {
     match declaration {
         Value::String(name) => vec![name.as_str()],
         Value::Array(alternatives) => alternatives.iter().flat_map(type_names).collect(),
-        Value::Object(_) => ["type", "anyOf", "oneOf"]
+        Value::Object(_) => ["type", "logicalType", "anyOf", "oneOf"]
             .into_iter()
             .flat_map(|key| type_names(&declaration[key]))
             .collect(),

@@ -1,4 +1,4 @@
-//! Checks the header row of a CSV file, and converts the rows below it to records.
+//! Checks the columns of a CSV file, and converts its rows to records.
 
 use std::collections::HashSet;
 
@@ -7,20 +7,25 @@ use highwater_client::Record;
 use serde_json::Value;
 
 use super::cells::{CellFormat, SchemaFields};
-use crate::args::CsvArgs;
+use super::numbers;
+use super::rows::Row;
+use crate::args::{ColumnType, CsvArgs, DecimalSeparator};
 use crate::commands::produce::encoding::Encoding;
 use crate::failure::Failure;
 use crate::output::count;
 
 const HEADER_HINT: &str = "the first row must name the columns, so delete any title above it";
 const INDEX_NAME: &str = "index";
-/// The most of a header that an error repeats.
+/// The most of a header that a message repeats.
 const LISTED_CHARS_MAX: usize = 400;
 
 pub(super) struct Header {
-    line: u64,
+    /// `None` if the file has no header row.
+    line: Option<u64>,
     columns: Vec<Column>,
     key_column: Option<usize>,
+    /// `None` if each number must show it.
+    decimal_separator: Option<DecimalSeparator>,
 }
 
 struct Column {
@@ -41,7 +46,7 @@ impl Column {
 
 impl Header {
     pub(super) fn new(
-        line: u64,
+        line: Option<u64>,
         cells: &[String],
         args: &CsvArgs,
         encoding: Option<&Encoding>,
@@ -54,7 +59,7 @@ impl Header {
         }
         let mut seen = HashSet::new();
         if let Some(name) = names.iter().find(|name| !name.is_empty() && !seen.insert(**name)) {
-            let message = format!("line {line} has two columns named '{name}'");
+            let message = format!("there are two columns named '{name}'");
             return Err(Failure::usage(message).hint("give each column its own name"));
         }
         let fields = encoding.map(SchemaFields::new);
@@ -69,16 +74,62 @@ impl Header {
             columns[find(&names, name, "--column-type")?].format.set_type(*column_type);
         }
         let key_column = args.key_column.as_ref().map(|name| find(&names, name, "--key-column"));
-        Ok(Self { line, columns, key_column: key_column.transpose()? })
+        let (key_column, decimal_separator) = (key_column.transpose()?, args.decimal_separator);
+        Ok(Self { line, columns, key_column, decimal_separator })
     }
 
-    /// Converts a row to an object whose members are in the order of the columns.
-    pub(super) fn record(&self, line: u64, cells: &[String]) -> Result<Record, Failure> {
-        self.check_shape(line, cells)?;
+    /// Takes the decimal separator from the first number in `rows` that shows it, unless the user
+    /// has chosen one.
+    pub(super) fn detect_decimal_separator(&mut self, rows: &[&Row], separator: u8) {
+        let cells = rows.iter().flat_map(|row| self.columns.iter().zip(&row.cells));
+        let mut cells = cells.filter(|(column, _)| column.format.has_numbers);
+        let detected = cells.find_map(|(_, cell)| numbers::separator_of(cell.trim()));
+        // Spreadsheets write semicolons where numbers have commas.
+        let default = (separator != b';').then_some(DecimalSeparator::Point);
+        self.decimal_separator = self.decimal_separator.or(detected).or(default);
+    }
+
+    pub(super) fn has_row(&self) -> bool {
+        self.line.is_some()
+    }
+
+    pub(super) fn width(&self) -> usize {
+        self.columns.len()
+    }
+
+    /// Describes how the rows are read.
+    pub(super) fn describe(&self, separator: u8) -> String {
+        let named = self.columns.iter().filter(|column| !column.name.is_empty());
+        let names = named.map(|Column { name, format, .. }| match format.column_type {
+            _ if format.has_numbers => format!("'{name}' (number)"),
+            ColumnType::Boolean => format!("'{name}' (boolean)"),
+            ColumnType::Json => format!("'{name}' (json)"),
+            ColumnType::String | ColumnType::Number => format!("'{name}'"),
+        });
+        let commas = match self.decimal_separator {
+            Some(DecimalSeparator::Comma) => ", decimal commas",
+            _ => "",
+        };
+        let header =
+            self.line.map_or("no header".to_owned(), |it| format!("a header on line {it}"));
+        format!(
+            "separator '{}'{commas}, {header}, {}: {}",
+            separator.escape_ascii(),
+            count(self.columns.iter().filter(|it| !it.name.is_empty()).count(), "column"),
+            shorten(&Vec::from_iter(names).join(", "))
+        )
+    }
+
+    /// Converts a row to an object whose members are in the order of the columns. Cells that are
+    /// missing at its end are empty.
+    pub(super) fn record(&self, Row { line, mut cells }: Row) -> Result<Record, Failure> {
+        cells.resize(cells.len().max(self.width()), String::new());
+        self.check_shape(line, &cells)?;
         let mut json = String::from("{");
-        let named = self.columns.iter().zip(cells).filter(|(column, cell)| !column.is_unused(cell));
+        let named =
+            self.columns.iter().zip(&cells).filter(|(column, cell)| !column.is_unused(cell));
         for (Column { name, quoted_name, format, .. }, cell) in named {
-            let value = format.to_json(cell).map_err(|expected| {
+            let value = format.to_json(cell, self.decimal_separator).map_err(|expected| {
                 Failure::usage(format!("line {line}, column '{name}': expected {expected}"))
             })?;
             if let Some(value) = value {
@@ -92,13 +143,14 @@ impl Header {
     }
 
     fn check_shape(&self, line: u64, cells: &[String]) -> Result<(), Failure> {
-        let width = self.columns.len();
-        if cells.len() != width {
-            let failure = Failure::usage(format!(
-                "line {line} has {}, but the header on line {} has {width}",
-                count(cells.len(), "cell"),
-                self.line
-            ));
+        let width = self.width();
+        if cells.len() > width {
+            let limit = match self.line {
+                Some(header_line) => format!("the header on line {header_line} has {width}"),
+                None => format!("the table has {}", count(width, "column")),
+            };
+            let failure =
+                Failure::usage(format!("line {line} has {} cells, but {limit}", cells.len()));
             return Err(match width {
                 1 => failure.hint(format!("{HEADER_HINT}, or choose a --separator")),
                 _ => {
@@ -125,6 +177,13 @@ impl Header {
     }
 }
 
+fn shorten(list: &str) -> String {
+    match list.char_indices().nth(LISTED_CHARS_MAX) {
+        Some((end, _)) => format!("{}...", &list[..end]),
+        None => list.to_owned(),
+    }
+}
+
 fn column_name(cell: &str) -> &str {
     cell.trim_start_matches('\u{feff}').trim()
 }
@@ -139,7 +198,7 @@ fn find(names: &[&str], wanted: &str, option: &str) -> Result<usize, Failure> {
         found.retain(|&index| names[index] == wanted);
     }
     found.pop().ok_or_else(|| {
-        let listed: String = names.join("', '").chars().take(LISTED_CHARS_MAX).collect();
+        let listed = shorten(&names.join("', '"));
         let failure = Failure::usage(format!("{option}: there is no column '{wanted}'"))
             .hint(format!("the header has '{listed}'"));
         let is_title = names.iter().filter(|name| !name.is_empty()).count() == 1;

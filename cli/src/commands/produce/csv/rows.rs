@@ -16,11 +16,20 @@ const QUOTE_HINT: &str = r#"a quote within a quoted cell is written twice, as in
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
+    /// The cell has nothing but spaces so far, so a quote may still open it.
     CellStart,
     Unquoted,
     Quoted,
     /// The last quote either closed the cell, or is the first of a pair.
     AfterQuote,
+    /// Spaces have followed the closing quote.
+    Closed,
+}
+
+/// A row that is not blank.
+pub(super) struct Row {
+    pub(super) line: u64,
+    pub(super) cells: Vec<String>,
 }
 
 pub(super) struct Rows {
@@ -61,6 +70,10 @@ impl Rows {
         self.is_finished = is_end;
     }
 
+    pub(super) fn separator(&self) -> u8 {
+        self.separator
+    }
+
     pub(super) fn is_finished(&self) -> bool {
         self.is_finished
     }
@@ -71,7 +84,7 @@ impl Rows {
     }
 
     /// Returns the next row that is not blank, or `None` if the input so far has no further one.
-    pub(super) fn next_row(&mut self) -> Result<Option<Vec<String>>, Failure> {
+    pub(super) fn next_row(&mut self) -> Result<Option<Row>, Failure> {
         loop {
             if self.row_bytes == 0 {
                 self.row_line = self.line;
@@ -86,7 +99,7 @@ impl Rows {
                 self.row_bytes = 0;
                 let cells = mem::take(&mut self.cells);
                 if cells.iter().any(|cell| !cell.trim().is_empty()) {
-                    return Ok(Some(cells));
+                    return Ok(Some(Row { line: self.row_line, cells }));
                 }
             }
         }
@@ -103,6 +116,7 @@ impl Rows {
             // Text has no zero bytes, but UTF-16 and workbooks do.
             (_, 0) => return Err(self.not_utf8()),
             (State::CellStart, b'"') => {
+                self.cell.clear();
                 self.quote_line = self.line;
                 State::Quoted
             }
@@ -117,7 +131,12 @@ impl Rows {
                 self.cells.push(cell);
                 State::CellStart
             }
-            (State::AfterQuote, _) => return Err(self.unclosed_quote()),
+            (State::AfterQuote | State::Closed, b' ') => State::Closed,
+            (State::AfterQuote | State::Closed, _) => return Err(self.unclosed_quote()),
+            (State::CellStart, b' ') => {
+                self.cell.push(byte);
+                State::CellStart
+            }
             (State::CellStart | State::Unquoted, _) => {
                 self.cell.push(byte);
                 State::Unquoted
@@ -159,13 +178,13 @@ mod tests {
 
     #[test]
     fn rows_and_their_lines_do_not_depend_on_how_the_input_arrives() {
-        let text = "a,\"b\r\n\"\"c\"\"\"\r\n,\r\n\u{e9},5\" disk\r\"\",z";
+        let text = "a, \"b\r\n\"\"c\"\"\" \r\n,\r\n\u{e9},5\" disk\r\"\",z";
         for chunk_bytes in 1..=text.len() {
             let (mut rows, mut found) = (Rows::new(b',', &[], false), Vec::new());
             for chunk in text.as_bytes().chunks(chunk_bytes).chain([&b""[..]]) {
                 rows.push(chunk, chunk.is_empty());
-                while let Some(cells) = rows.next_row().unwrap() {
-                    found.push(format!("{}:{}", rows.row_line(), cells.join("|")));
+                while let Some(Row { line, cells }) = rows.next_row().unwrap() {
+                    found.push(format!("{line}:{}", cells.join("|")));
                 }
             }
             assert_eq!(found, ["1:a|b\r\n\"c\"", "4:\u{e9}|5\" disk", "5:|z"]);

@@ -1,7 +1,8 @@
-//! Finds the separator of a CSV file, from Excel's `sep=` line or from the first two rows.
+//! Finds the separator of a CSV file, from Excel's `sep=` line or from the first rows.
 
 use std::cmp::Reverse;
 
+use super::SAMPLE_ROWS;
 use super::rows::Rows;
 use crate::failure::Failure;
 
@@ -12,10 +13,11 @@ const HEAD_BYTES_MAX: usize = 1 << 20;
 /// How well a separator splits the first rows. Greater is better.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Fit {
-    /// Whether the header has several cells, and the next row as many.
-    is_table: bool,
+    /// The rows with as many cells as the first, if that has several.
+    full_rows: usize,
     header_cells: usize,
-    /// Decides below a title, so that the rows are reported as too long, not read as one column.
+    /// The median. It decides below a title, so that the rows are reported as too long, not read as
+    /// one column.
     row_cells: usize,
     /// Wins over a single column, so that a broken quote is reported, not read as part of a name.
     is_invalid: bool,
@@ -42,8 +44,8 @@ pub(super) fn open(head: &[u8], is_end: bool, chosen: Option<u8>) -> Result<Opti
     }
     fits.sort_by_key(|(fit, _)| Reverse(*fit));
     let ((best_fit, best), (second_fit, second)) = (fits[0], fits[1]);
-    if best_fit.is_table && best_fit == second_fit {
-        let [best, second] = [best, second].map(u8::escape_ascii);
+    if best_fit.full_rows > 0 && best_fit.full_rows == second_fit.full_rows {
+        let [best, second] = [best.min(second), best.max(second)].map(u8::escape_ascii);
         return Err(Failure::usage(format!("the separator can be '{best}' or '{second}'"))
             .hint(format!("choose one, as in --separator '{second}'")));
     }
@@ -57,21 +59,23 @@ fn declared(line: &[u8]) -> Option<u8> {
     prefix.eq_ignore_ascii_case(b"sep=").then_some(*separator)
 }
 
+/// Judges the first two rows, and further ones if they have arrived.
 fn fit(mut rows: Rows, may_wait: bool) -> Option<Fit> {
-    let mut counts = [1; 2];
-    let mut is_invalid = false;
-    for count in &mut counts {
+    let (mut counts, mut is_invalid) = (Vec::new(), false);
+    while counts.len() < SAMPLE_ROWS {
         match rows.next_row() {
-            Ok(Some(cells)) => *count = cells.len(),
-            Ok(None) if may_wait => return None,
+            Ok(Some(row)) => counts.push(row.cells.len()),
+            Ok(None) if may_wait && counts.len() < 2 => return None,
             Ok(None) => break,
             Err(_) => {
-                is_invalid = true;
+                is_invalid = counts.len() < 2;
                 break;
             }
         }
     }
-    let [header_cells, row_cells] = counts;
-    let is_table = header_cells > 1 && header_cells == row_cells;
-    Some(Fit { is_table, header_cells, row_cells, is_invalid })
+    let header_cells = if counts.is_empty() { 1 } else { counts.remove(0) };
+    let full_rows = counts.iter().filter(|it| header_cells > 1 && **it == header_cells).count();
+    counts.sort_unstable();
+    let row_cells = counts.get(counts.len().saturating_sub(1) / 2).copied().unwrap_or(1);
+    Some(Fit { full_rows, header_cells, row_cells, is_invalid })
 }

@@ -1,0 +1,97 @@
+//! Reads numbers with a decimal point, as in JSON, or with a decimal comma, as in `1.234,5`.
+
+use serde::de::IgnoredAny;
+
+use crate::args::DecimalSeparator;
+
+pub(super) const AMBIGUOUS: &str =
+    "a number with one reading; choose --decimal-separator point or --decimal-separator comma";
+
+/// Returns the separator of a number that shows it beyond doubt.
+pub(super) fn separator_of(text: &str) -> Option<DecimalSeparator> {
+    if !text.contains([',', '.']) || is_ambiguous(text) {
+        return None;
+    }
+    let separators = [DecimalSeparator::Point, DecimalSeparator::Comma];
+    separators.into_iter().find(|separator| to_json(text, Some(*separator)).is_ok())
+}
+
+/// Whether a number's only separator may as well mark its thousands, as in `1.234` and `1,234`.
+fn is_ambiguous(text: &str) -> bool {
+    let parts = text.trim_start_matches('-').split_once([',', '.']);
+    parts.is_some_and(|(first, rest)| is_first_group(first) && is_group(rest))
+}
+
+fn is_first_group(text: &str) -> bool {
+    (1..=3).contains(&text.len()) && !text.starts_with('0') && is_digits(text)
+}
+
+fn is_group(text: &str) -> bool {
+    text.len() == 3 && is_digits(text)
+}
+
+fn is_digits(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Converts a number, and keeps all its digits. The error is what was expected.
+pub(super) fn to_json(
+    text: &str,
+    separator: Option<DecimalSeparator>,
+) -> Result<String, &'static str> {
+    match separator {
+        None if is_ambiguous(text) => Err(AMBIGUOUS),
+        None => to_json(text, separator_of(text).or(Some(DecimalSeparator::Point))),
+        Some(DecimalSeparator::Point) => Some(text.to_owned()).filter(|it| is_json(it)).ok_or(
+            "a number such as -1234.5, without leading zeros or a unit; --decimal-separator comma \
+             reads -1.234,5",
+        ),
+        Some(DecimalSeparator::Comma) => with_point(text).filter(|it| is_json(it)).ok_or(
+            "a number such as -1.234,5, without leading zeros or a unit; --decimal-separator point \
+             reads -1234.5",
+        ),
+    }
+}
+
+/// Replaces a decimal comma, and removes the points between groups of three digits.
+fn with_point(text: &str) -> Option<String> {
+    let (whole, fraction) = text.split_at(text.find(',').unwrap_or(text.len()));
+    if let Some((first, rest)) = whole.trim_start_matches('-').split_once('.')
+        && !(is_first_group(first) && rest.split('.').all(is_group))
+    {
+        return None;
+    }
+    Some(whole.replace('.', "") + &fraction.replace(',', "."))
+}
+
+fn is_json(text: &str) -> bool {
+    text.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+        && serde_json::from_str::<IgnoredAny>(text).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn number_is_read_only_as_its_separator_allows() {
+        let separators = [None, Some(DecimalSeparator::Point), Some(DecimalSeparator::Comma)];
+        for (text, expected) in [
+            ("-12", [Some("-12"); 3]),
+            ("4.50", [Some("4.50"), Some("4.50"), None]),
+            ("4,50", [Some("4.50"), None, Some("4.50")]),
+            ("1.234", [None, Some("1.234"), Some("1234")]),
+            ("-1,234", [None, None, Some("-1.234")]),
+            ("0.234", [Some("0.234"), Some("0.234"), None]),
+            ("-1.234.567,5", [Some("-1234567.5"), None, Some("-1234567.5")]),
+            ("1,5E+10", [Some("1.5E+10"), None, Some("1.5E+10")]),
+            ("1,234.5", [None; 3]),
+            ("1,234,567", [None; 3]),
+            ("31.12.2027", [None; 3]),
+            ("007", [None; 3]),
+        ] {
+            let read = separators.map(|separator| to_json(text, separator).ok());
+            assert_eq!(read.each_ref().map(Option::as_deref), expected, "{text}");
+        }
+    }
+}

@@ -68,11 +68,9 @@ impl Bounds {
         }
     }
 
-    /// Whether `to` is an offset before the start of every partition.
+    /// Whether `to` is an offset before the start of a partition.
     pub(super) fn start_after(&self, to: Start) -> bool {
-        let is_before =
-            |offsets: &Range<i64>| matches!(to, Start::Offset(it) if it < offsets.start);
-        !self.0.is_empty() && self.0.iter().all(|(_, offsets)| is_before(offsets))
+        matches!(to, Start::Offset(offset) if self.0.iter().any(|(_, it)| offset < it.start))
     }
 
     /// Reports the partitions in which the offset `to` becomes the nearer end of the log.

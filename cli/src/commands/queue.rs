@@ -308,7 +308,8 @@ async fn seek(
     if let Start::Offset(_) = to {
         let queue = session.with_timeout("looking up the queue", admin.get_queue(name)).await?;
         let bounds = Bounds::check(session, &admin, &queue.topic, partition.as_slice(), to).await?;
-        if bounds.start_after(to) {
+        // The broker rejects one offset for several partitions.
+        if (partition.is_some() || queue.partitions == 1) && bounds.start_after(to) {
             bounds.report_moves(to);
             to = Start::Earliest;
         }

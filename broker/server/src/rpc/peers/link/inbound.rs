@@ -97,10 +97,12 @@ impl Inbound<'_> {
                 if self.calls.len() == CALLS_MAX {
                     return Poll::Ready(Err(io::Error::other("too many calls are in flight")));
                 }
+                #[expect(clippy::disallowed_methods, reason = "timeouts follow Tokio's clock")]
+                let received_at = Instant::now();
                 self.calls.push(RunningCall {
                     id: call_id,
                     call: self.listener.publish(self.from, request),
-                    received_at: Instant::now(),
+                    received_at,
                     timeout: Duration::from_millis(timeout_ms),
                 });
             }

@@ -35,8 +35,6 @@ const REACH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long `--wait` looks for events at risk, once it has its result.
 const RISKS_TIMEOUT: Duration = Duration::from_secs(5);
 
-const HEALTH_CONTEXT: &str = "checking the cluster's health";
-
 /// The kinds that `attention` has, but that the table shows as problems or notices.
 const HEALTH_KINDS: [&str; 3] = ["node_down", "cluster_problem", "transaction_open"];
 /// The kinds that mean that a part of the survey has failed.
@@ -213,11 +211,24 @@ fn attention_lines(attention: &Attention) -> Vec<String> {
     lines
 }
 
+/// Awaits a check. Other commands' hint for a timeout would be to run this one.
+async fn request<T, E: Into<Failure>>(
+    session: &Session,
+    check: impl Future<Output = Result<T, E>>,
+) -> Result<T, Failure> {
+    let checked = session.with_timeout("checking the cluster's health", check).await;
+    checked.map_err(|failure| match failure.suggests_outage() {
+        true => {
+            failure.hint("try a longer --timeout or another node, and check the nodes' network")
+        }
+        false => failure,
+    })
+}
+
 /// Surveys the cluster, and adds the nodes that no call from here reaches.
 async fn survey(session: &Session, includes_applications: bool) -> Result<HealthReport, Failure> {
     let admin = session.connect().await?.admin();
-    let report = session.with_timeout(HEALTH_CONTEXT, admin.survey_health(includes_applications));
-    let mut report = report.await?;
+    let mut report = request(session, admin.survey_health(includes_applications)).await?;
     // A wait probes only once nothing else holds it up, because a probe may take long.
     if includes_applications || report.is_settled() {
         for cause in unreachable_nodes(session, &admin, &report.dead_node_ids).await? {
@@ -259,7 +270,7 @@ pub(crate) async fn check_safe_to_stop(
                 Stop::Rack(rack) => admin.check_health_without_rack(rack).await,
             }
         };
-        session.with_timeout(HEALTH_CONTEXT, check).await
+        request(session, check).await
     };
     let check = match wait {
         true => repeat_until_safe(session, attempt, HealthCheck::clone).await?,

@@ -67,7 +67,7 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
         Ok(lost_offset) => copy.lost_offset = lost_offset,
         Err(error) => copy.error = Some(error.to_string()),
     };
-    stream::iter(readable).for_each_concurrent(CONCURRENT_COMPARISONS_MAX, |it| compare(it)).await;
+    stream::iter(readable).for_each_concurrent(CONCURRENT_COMPARISONS_MAX, compare).await;
     let mut silent = listed.silent_nodes;
     silent.retain(|silent| args.node.is_none_or(|node| node == *silent));
     if let Some(node) = args.node.filter(|_| args.delete) {

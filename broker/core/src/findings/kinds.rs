@@ -35,6 +35,7 @@ kinds! {
     NodeNotReady = "node_not_ready", Problem;
     DiskFull = "disk_full", Problem;
     DiskStalled = "disk_stalled", Problem;
+    LeadershipUnstable = "leadership_unstable", Problem;
     ClockWrong = "clock_wrong", Problem;
     CannotCreateReplicas = "cannot_create_replicas", Problem;
     WritesFailing = "writes_failing", Problem;

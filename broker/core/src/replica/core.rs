@@ -117,7 +117,7 @@ use super::state::aborted_index::AbortedIndex;
 use super::state::digests::DIGESTS_LEVEL;
 use super::state::remote_pointer::SharedPointer;
 use crate::error::BrokerError;
-use crate::findings::{Finding, Kind};
+use crate::findings::{Finding, Kind, Step};
 
 /// Maximum proposed but uncommitted bytes per group. It exceeds what producers can have in flight
 /// on a node, so no batch is rejected while the group can commit.
@@ -190,6 +190,16 @@ impl Effects {
         tracing::warn!(group, %error, "{what}");
         self.failure = Some(Box::new(kind.of_cluster(format!("{what}: {error}"))));
     }
+}
+
+/// Health shows this only while it keeps recurring. Between elections, the partitions look healthy.
+fn unstable_leadership(node: u64) -> Finding {
+    let cause =
+        "its replicas keep losing their leadership, because their followers respond too late";
+    Kind::LeadershipUnstable
+        .of_node(node, cause)
+        .advise("check its network and its load, or raise raft.election_ticks on all nodes")
+        .remedy([Step::RepairNetwork(node)])
 }
 
 /// A Raft message to another replica of the group.
@@ -356,7 +366,13 @@ impl Core {
         }
         self.tick_agreement();
         if !self.must_not_campaign() {
+            let was_leader = self.is_leader();
             self.raw.tick();
+            // In a tick, a leader steps down only if a majority has been silent.
+            if was_leader && !self.is_leader() {
+                let node = self.node_of(self.replica).unwrap_or(0);
+                effects.failure = Some(Box::new(unstable_leadership(node)));
+            }
             self.drop_redundant_heartbeats();
             self.campaign_early();
         }

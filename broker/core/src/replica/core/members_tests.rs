@@ -329,3 +329,20 @@ fn sole_voter_sends_nothing_until_its_term_is_durable() {
     let term = core.view().term;
     assert!(effects.messages.iter().any(|out| (out.message.to, out.message.term) == (2, term)));
 }
+
+#[test]
+fn leader_reports_a_failure_when_it_steps_down_for_lack_of_responses() {
+    let mut group = Group::new();
+    group.run(|group| group.leader().is_some());
+    let leader = group.leader().unwrap();
+    group.cut.insert(leader);
+    let (live, mut failures) = ([1, 2, 3].into(), Vec::new());
+    for _ in 0..200 {
+        group.call(leader, |core, effects| {
+            core.tick(&live, effects);
+            failures.extend(effects.failure.take().map(|finding| finding.kind.name()));
+        });
+    }
+    assert!(!group.core(leader).is_leader());
+    assert_eq!(failures, ["leadership_unstable"]);
+}

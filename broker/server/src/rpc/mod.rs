@@ -46,7 +46,6 @@ mod transactions;
 mod work;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -97,10 +96,6 @@ const HEADER_BYTES_MAX: u32 = 64 << 10;
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// The message size limit between nodes.
 const INTERNAL_MESSAGE_BYTES_MAX: usize = 32 << 20;
-/// How long a connection may be idle before it is pinged.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// The timeout for a ping's acknowledgement.
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 // A node must be able to forward every request that it accepts.
 const _: () = assert!(highwater_wire::batch::LARGE_MESSAGE_BYTES_MAX <= INTERNAL_MESSAGE_BYTES_MAX);
@@ -303,6 +298,7 @@ impl Servers {
             let (tasks, closing) = (self.service.tasks.clone(), self.closing.clone());
             async move {
                 if let Some(socket) = raft.serve_if_link(caller, socket).await {
+                    let socket = peers::with_http2_keepalive(Box::new(socket));
                     serve::serve_one(limits, tasks, socket, handler, closing).await;
                 }
             }

@@ -22,6 +22,7 @@ use tonic::service::Routes;
 use super::calls::{CallHandler, Calls};
 use super::http2_stream::{RequestBody, respond};
 use super::listener_context::deadline;
+use super::peers::Wire;
 use super::silence::{PING_INTERVAL, PING_TIMEOUT, SilenceTimer, TimedSocket};
 use super::{FRAME_BYTES_MAX, HEADER_BYTES_MAX, Http2Limits};
 use crate::env::Tasks;
@@ -46,7 +47,7 @@ pub(super) async fn serve<I: Send + 'static>(
     let shutdown = closing.clone();
     let serve = |(info, socket): (I, Socket)| {
         let handler = handler_for(info, &socket);
-        serve_one(limits, tasks.clone(), socket, handler, shutdown.clone())
+        serve_one(limits, tasks.clone(), Box::new(socket), handler, shutdown.clone())
     };
     serve_each(sockets, closing, serve).await;
 }
@@ -59,7 +60,7 @@ pub(crate) fn serve_http2(
     closing: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> {
     let handler = Calls::new(0).into_handler(routes.into());
-    serve_one(Http2Limits::MONITORING, tasks, socket, handler, closing)
+    serve_one(Http2Limits::MONITORING, tasks, Box::new(socket), handler, closing)
 }
 
 fn settings(limits: Http2Limits) -> Builder {
@@ -81,7 +82,7 @@ fn settings(limits: Http2Limits) -> Builder {
 pub(super) async fn serve_one(
     limits: Http2Limits,
     tasks: Tasks,
-    socket: Socket,
+    socket: Box<dyn Wire>,
     handler: CallHandler,
     mut closing: watch::Receiver<bool>,
 ) {

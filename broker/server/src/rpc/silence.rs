@@ -13,18 +13,18 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
+use super::peers::Wire;
 use crate::env::Clock;
-use crate::net::Socket;
 
 /// The interval between a server's pings. A subscriber's events return
 /// long before its connection is closed, so its silence must be noticed early.
 pub(super) const PING_INTERVAL: Duration = Duration::from_secs(4);
 /// How long a server waits for the acknowledgement before it closes the connection.
-pub(super) const PING_TIMEOUT: Duration =
-    KEEPALIVE_INTERVAL.saturating_add(KEEPALIVE_TIMEOUT).saturating_sub(PING_INTERVAL);
+pub(super) const PING_TIMEOUT: Duration = Duration::from_secs(16);
+/// A client that has sent nothing for this long has ignored a ping.
+const SILENT_AFTER: Duration = Duration::from_secs(5);
 
-/// The time of a connection's last input: data, its end, or an error. It is in each request's
+/// The time of a connection's last input: data, its end, or a reset. It is in each request's
 /// extensions, and reads no clock until it is started.
 #[derive(Clone, Default)]
 pub(super) struct SilenceTimer(Arc<OnceLock<Started>>);
@@ -47,7 +47,7 @@ impl SilenceTimer {
     /// Whether the client has been silent for too long to have caused what just happened.
     pub(super) fn is_silent(&self) -> bool {
         let is_reported = self.0.get().is_some_and(|it| it.is_reported.load(Ordering::Acquire));
-        is_reported || self.silence() > KEEPALIVE_TIMEOUT / 2
+        is_reported || self.silence() > SILENT_AFTER
     }
 
     /// Completes once the client has sent nothing for `time`, and so has ignored a ping.
@@ -77,15 +77,19 @@ impl SilenceTimer {
         }
     }
 
-    /// A write can be the first to notice that the client has closed the connection.
-    fn reset_on_error<T>(&self, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        written.map(|result| result.inspect_err(|_| self.reset()))
+    /// A write can be the first to notice that the client has closed the connection. A timeout is
+    /// no input, but the result of silence.
+    fn reset_on_error<T>(&self, outcome: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if matches!(&outcome, Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::TimedOut) {
+            self.reset();
+        }
+        outcome
     }
 }
 
 /// A socket that resets a [`SilenceTimer`].
 pub(super) struct TimedSocket {
-    pub(super) socket: Socket,
+    pub(super) socket: Box<dyn Wire>,
     pub(super) timer: SilenceTimer,
     /// Set by each read.
     pub(super) has_input: Arc<AtomicBool>,
@@ -98,10 +102,10 @@ impl AsyncRead for TimedSocket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let Self { socket, timer, has_input } = self.get_mut();
-        let read = ready!(Pin::new(socket).poll_read(context, buffer));
+        ready!(timer.reset_on_error(Pin::new(socket).poll_read(context, buffer)))?;
         has_input.store(true, Ordering::Relaxed);
         timer.reset();
-        Poll::Ready(read)
+        Poll::Ready(Ok(()))
     }
 }
 

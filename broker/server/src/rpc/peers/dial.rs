@@ -20,19 +20,20 @@ use tower::util::ServiceFn;
 
 use super::copy_guard::CopyGuard;
 use super::failures::tls_error;
+use super::http2_keepalive::{PING_INTERVAL, with_http2_keepalive};
 use super::routes::{Route, RouteTable, Wire};
 use super::tunnels;
 use crate::cluster::NodeId;
 use crate::config::{InternalTlsMode, TlsStage};
 use crate::env::Tasks;
 use crate::net::{CachingResolver, NodeTls, TLS_ALERT_RECORD, certified_node};
-use crate::rpc::{
-    CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HTTP2_PREFACE, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
-    STREAM_WINDOW_BYTES,
-};
+use crate::rpc::{CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HTTP2_PREFACE, STREAM_WINDOW_BYTES};
 
 /// The timeout for connecting, and again for the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A ping may wait long behind data, so only silence ends a connection. hyper requires a timeout.
+const PING_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Looks up the nodes that are expected at an address.
 pub(super) type NodesAt = Box<dyn Fn(&str) -> Vec<NodeId> + Send + Sync>;
@@ -133,7 +134,10 @@ impl Dialer {
             // This error type lets callers recognize that nothing was sent.
             let not_sent = |error: io::Error| ConnectError(error.into());
             let open = async move { dialer.open_guarded(&to, &nodes).await };
-            open.map(move |opened| opened.map(TokioIo::new).map_err(not_sent)).boxed()
+            open.map(move |opened| {
+                opened.map(with_http2_keepalive).map(TokioIo::new).map_err(not_sent)
+            })
+            .boxed()
         };
         tower::service_fn(Box::new(connect))
     }
@@ -242,8 +246,8 @@ impl Dialer {
             .http2_adaptive_window(false)
             // Each frame is one write, and a payload that spans frames is copied.
             .max_frame_size(FRAME_BYTES_MAX)
-            .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-            .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true))
     }
 }

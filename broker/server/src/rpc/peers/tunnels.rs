@@ -31,9 +31,7 @@ use super::sender::{self, Sender};
 use crate::env::Tasks;
 use crate::net::wait_until_set;
 use crate::rpc::calls::{Calls, ResponseStream};
-use crate::rpc::{
-    INTERNAL_MESSAGE_BYTES_MAX, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, Servers, status,
-};
+use crate::rpc::{INTERNAL_MESSAGE_BYTES_MAX, Servers, status};
 
 /// The limit on the tunnels through one node. A relayed link takes one for each worker and about
 /// two more, in each direction.
@@ -46,7 +44,7 @@ const CHUNK_BYTES_MAX: usize = 64 << 10;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A tunnel that has stalled for this long is closed: the connection inside has failed by then.
-const WRITE_TIMEOUT: Duration = KEEPALIVE_INTERVAL.saturating_add(KEEPALIVE_TIMEOUT);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Opens a tunnel. `connected` is the result of connecting directly to the relay.
 pub(super) async fn open(

@@ -5,14 +5,13 @@ use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use highwater_transport::grpc::{EncodeBuffer, HEADER_BYTES};
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWrite};
-use tokio::time::{Interval, MissedTickBehavior};
 
+use crate::rpc::peers::keepalive::Keepalive;
 use crate::rpc::peers::routes::Wire;
 
 /// The room for further frames in a new buffer. A payload keeps its whole buffer alive.
@@ -21,27 +20,18 @@ const READ_AHEAD_BYTES: usize = 16 << 10;
 const READ_BYTES_MIN: usize = 4 << 10;
 const PIECES_PER_WRITE_MAX: usize = 32;
 
-pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// A link fails after this many intervals without input. Counting them, instead of the time, keeps a
-/// pause of this node from being blamed on its peer.
-pub(super) const SILENT_INTERVALS_MAX: u32 = 6;
-
 pub(super) struct Framed {
     wire: Box<dyn Wire>,
     received: BytesMut,
     encoder: EncodeBuffer,
     unwritten: VecDeque<Bytes>,
-    keepalive: Interval,
-    /// The intervals that have ended since the last input.
-    silent_intervals: u32,
+    pub(super) keepalive: Keepalive,
 }
 
 impl Framed {
     pub(super) fn new(wire: Box<dyn Wire>) -> Self {
-        let mut keepalive = tokio::time::interval(KEEPALIVE_INTERVAL);
-        keepalive.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (received, encoder, unwritten) = Default::default();
-        Self { wire, received, encoder, unwritten, keepalive, silent_intervals: 0 }
+        Self { wire, received, encoder, unwritten, keepalive: Keepalive::new() }
     }
 
     /// Returns the next message, or `None` once the peer has closed the connection.
@@ -64,7 +54,7 @@ impl Framed {
             if ready!(pin!(self.wire.read_buf(&mut self.received)).poll(context))? == 0 {
                 return Poll::Ready(Ok(None));
             }
-            self.silent_intervals = 0;
+            self.keepalive.record_input();
         }
     }
 
@@ -120,18 +110,5 @@ impl Framed {
     pub(super) async fn send(&mut self, message: &impl Message) -> io::Result<()> {
         self.push(message);
         poll_fn(|context| self.poll_flush(context)).await
-    }
-
-    /// Waits for the end of a keepalive interval, and returns whether it had input. Fails if the
-    /// peer has been silent for too long.
-    pub(super) fn poll_keepalive(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        ready!(self.keepalive.poll_tick(context));
-        self.silent_intervals += 1;
-        if self.silent_intervals > SILENT_INTERVALS_MAX {
-            let silence = KEEPALIVE_INTERVAL * SILENT_INTERVALS_MAX;
-            let why = format!("the peer has sent nothing for {silence:?}");
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)));
-        }
-        Poll::Ready(Ok(self.silent_intervals == 1))
     }
 }

@@ -76,7 +76,7 @@ struct RunningCall<'a> {
 impl Inbound<'_> {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         // Output comes first, because the input of a busy link uses up the task's budget.
-        while let Poll::Ready(had_input) = self.framed.poll_keepalive(context)? {
+        while let Poll::Ready(had_input) = self.framed.keepalive.poll_interval(context)? {
             if had_input {
                 self.framed.push(&Response::default());
             }

@@ -137,7 +137,7 @@ impl State {
         if self.is_closing && self.calls.values_mut().all(|it| it.poll_closed(context).is_ready()) {
             return Poll::Ready(Ok(()));
         }
-        while self.framed.poll_keepalive(context)?.is_ready() {
+        while self.framed.keepalive.poll_interval(context)?.is_ready() {
             self.framed.push(&Request::default());
         }
         loop {

@@ -10,9 +10,10 @@ use tokio::io::{AsyncWriteExt, duplex};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::framed::{Framed, KEEPALIVE_INTERVAL, SILENT_INTERVALS_MAX};
+use super::framed::Framed;
 use super::*;
 use crate::rpc::peers::batches::tests::{batch, message};
+use crate::rpc::peers::keepalive::SILENCE_MAX;
 use crate::rpc::peers::queue::Queue;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -167,7 +168,7 @@ async fn listener_cancels_a_call_that_its_caller_no_longer_waits_for() {
 async fn idle_link_stays_open_and_each_end_notices_that_the_other_is_silent() {
     let Ends { link, queue: _queue, mut listener, mut delivered, .. } = connect(1 << 10).await;
     tokio::select! {
-        () = tokio::time::sleep(KEEPALIVE_INTERVAL * SILENT_INTERVALS_MAX * 5) => {}
+        () = tokio::time::sleep(SILENCE_MAX * 5) => {}
         ended = link.run(pending::<()>()) => panic!("{ended:?}"),
         ended = &mut listener => panic!("{ended:?}"),
     }

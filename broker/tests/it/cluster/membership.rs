@@ -286,7 +286,7 @@ async fn partition_count_can_increase_but_not_decrease() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rebalance_executes_its_plan_and_preferred_leaders_return() {
     let mut nodes = Nodes::prepare(|config| config.cluster.leader_balance_ms = 200);
-    // The plan depends on the disks' use, which other programs on this machine change.
+    // Balance depends on the disks' use, which other programs on this machine change.
     let space = DiskSpace { free_bytes: 90 << 30, total_bytes: 100 << 30 };
     (0..3).for_each(|index| nodes.set_space(index, space));
     nodes.run_all().await;
@@ -300,21 +300,26 @@ async fn rebalance_executes_its_plan_and_preferred_leaders_return() {
             cluster.rebalance(request).await.unwrap().into_inner()
         }
     };
+    // Even an election changes a partition's size, so two plans may reach balance in different ways.
+    let balanced_by = |plan: &v1::RebalanceResponse| {
+        let mut after = before.clone();
+        for planned in &plan.moves {
+            after[planned.partition as usize].clone_from(&planned.to_node_ids);
+        }
+        for node in 1..=4u64 {
+            assert_eq!(after.iter().filter(|nodes| nodes.contains(&node)).count(), 4, "{after:?}");
+            assert_eq!(after.iter().filter(|nodes| nodes[0] == node).count(), 2, "{after:?}");
+        }
+        after
+    };
     let plan = rebalance(false).await;
-    assert!(!plan.moves.is_empty() && plan.started == 0, "{plan:?}");
+    balanced_by(&plan);
+    assert_eq!(plan.started, 0);
     assert_eq!(replica_nodes(&nodes, fourth), before, "planning moves nothing");
     let executed = rebalance(true).await;
-    assert_eq!(executed.moves, plan.moves);
-    assert_eq!(executed.started as usize, plan.moves.len());
+    assert_eq!(executed.started as usize, executed.moves.len());
     healthy(&nodes, fourth).await;
-    let after = replica_nodes(&nodes, fourth);
-    for planned in &plan.moves {
-        assert_eq!(after[planned.partition as usize], planned.to_node_ids);
-    }
-    for node in 1..=4u64 {
-        assert_eq!(after.iter().filter(|nodes| nodes.contains(&node)).count(), 4, "{after:?}");
-        assert_eq!(after.iter().filter(|nodes| nodes[0] == node).count(), 2, "{after:?}");
-    }
+    assert_eq!(replica_nodes(&nodes, fourth), balanced_by(&executed));
     assert_eq!(rebalance(false).await.moves, []);
     until("every preferred leader leading", || async {
         let view = nodes.broker(fourth).node().view();

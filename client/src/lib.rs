@@ -174,7 +174,7 @@ pub use registry::{Instance, Instances, NewInstance, Registration, Registry};
 pub use schedule::{
     NewSchedule, PublishTime, Recurrence, Schedule, ScheduleFilter, SchedulePage, ScheduleState,
 };
-pub use set_aside::{SetAsideCopies, SetAsideCopy};
+pub use set_aside::{SetAsideCopies, SetAsideCopy, SetAsidePage};
 pub use stored::{CommittedOffset, FetchedBatches, StoredBatch};
 /// The gRPC status code of a [`Refusal`].
 pub use tonic::Code;

@@ -40,10 +40,23 @@ pub struct SetAsideCopy {
     pub end_offset: Option<i64>,
     /// The gaps that a salvage has left in the partition, and in which the copy has events.
     pub gaps: Vec<Range<i64>>,
-    /// Whether there may be other such gaps, which the cluster has no record of.
+    /// Whether there may be other such gaps, which the cluster has no record of, or which the
+    /// copy's damage hides.
     pub has_unknown_gaps: bool,
     /// Why the node could not read the copy, if so. Its offsets are then unknown.
     pub error: Option<String>,
+}
+
+/// The result of [`Admin::read_set_aside`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SetAsidePage {
+    /// The intact batches. The first may start before the requested offset.
+    pub batches: Vec<StoredBatch>,
+    /// The offsets that are damaged, and so have no batch.
+    pub damaged: Vec<Range<i64>>,
+    /// The offset at which to continue, if any.
+    pub next_offset: Option<i64>,
 }
 
 impl Admin {
@@ -82,13 +95,12 @@ impl Admin {
         Ok(deleted.into_inner().deleted)
     }
 
-    /// Reads some of a copy's intact batches, without those of aborted or undecided transactions.
-    /// The first may start before `offset`. Also returns the offset at which to continue, if any.
+    /// Reads part of a copy from `offset` on, without aborted or undecided transactions.
     pub async fn read_set_aside(
         &self,
         copy: &SetAsideCopy,
         offset: i64,
-    ) -> Result<(Vec<StoredBatch>, Option<i64>), AdminError> {
+    ) -> Result<SetAsidePage, AdminError> {
         let mut request = v1::ReadSetAsideRequest::default();
         (request.node_id, request.directory) = (copy.node, copy.directory.clone());
         request.offset = offset;
@@ -96,6 +108,10 @@ impl Admin {
         let batches: Result<_, String> = page.batches.into_iter().map(StoredBatch::parse).collect();
         let malformed =
             |why| AdminError::Malformed { what: format!("a batch of {}: {why}", copy.directory) };
-        Ok((batches.map_err(malformed)?, page.next_offset))
+        Ok(SetAsidePage {
+            batches: batches.map_err(malformed)?,
+            damaged: page.damaged.iter().map(|it| it.start..it.end).collect(),
+            next_offset: page.next_offset,
+        })
     }
 }

@@ -196,7 +196,11 @@ impl Broker {
         let guard = Arc::new(CopyGuard::new());
         let dialer = Dialer::new(tls.nodes.clone(), tasks.clone()).guarded_by(Arc::clone(&guard));
         let streams = Arc::new(GrpcPeerStreams::new(tasks.clone(), dialer.clone()));
-        let calls = Arc::new(GrpcPeerCalls::new(dialer.clone(), Arc::clone(&streams)));
+        let calls = Arc::new(GrpcPeerCalls::new(
+            dialer.clone(),
+            Arc::clone(&streams),
+            Arc::clone(&metrics),
+        ));
         let deps = NodeDeps {
             calls: calls.clone(),
             streams: streams.clone(),

@@ -176,6 +176,7 @@ fn copy_table(copies: &[SetAsideCopy]) -> String {
             _ if let Some(error) = &copy.error => format!("unknown: {error}"),
             (false, _) if copy.has_unknown_gaps => format!("{}, and any gaps", ranges.join(", ")),
             (false, _) => ranges.join(", "),
+            (true, None) if copy.has_unknown_gaps => "unknown: the copy is damaged".to_owned(),
             (true, _) if copy.has_unknown_gaps => "unknown: gaps are not recorded".to_owned(),
             (true, Some(_)) => "none".to_owned(),
             (true, None) => "none known: the copy is damaged".to_owned(),
@@ -230,14 +231,16 @@ async fn print_events(
     let (topic, context) = (name(copy).into(), format!("reading {source}"));
     let mut out = BufWriter::new(io::stdout());
     let from = ranges.first().map_or(0, |first| first.start);
-    let (mut next, mut printed) = (Some(from), 0_u64);
+    let (mut next, mut printed, mut damaged) = (Some(from), 0_u64, Vec::new());
     // The first wanted offset from `next` on.
     let wanted = |next: i64| Some(ranges.iter().find(|it| it.end > next)?.start.max(next));
     while let Some(offset) = next.and_then(wanted) {
         let page = admin.read_set_aside(copy, offset).await;
-        let batches;
-        (batches, next) = page.map_err(|error| Failure::from(error).context(&context))?;
-        for batch in batches {
+        let page = page.map_err(|error| Failure::from(error).context(&context))?;
+        next = page.next_offset;
+        let skipped = page.damaged.iter().filter_map(|it| Some(wanted(it.start)?..it.end));
+        damaged.extend(skipped.filter(|it| !it.is_empty()).map(|it| describe_range(copy, &it)));
+        for batch in page.batches {
             let events = batch.events(&topic, copy.partition);
             let events = events.map_err(|why| Failure::error(why).context(&context))?;
             for event in events.iter().filter(|event| wanted(event.offset) == Some(event.offset)) {
@@ -250,5 +253,11 @@ async fn print_events(
         quiet_on_broken_pipe(out.flush())?;
     }
     notice(&format!("printed {} from offset {from} of {source}", count(printed, "event")));
-    Ok(())
+    if damaged.is_empty() {
+        return Ok(());
+    }
+    let message =
+        format!("the events at offsets {} are damaged, and were not printed", list(&damaged));
+    Err(Failure::error(message)
+        .hint("another copy may have them: select it with --node and --directory"))
 }

@@ -274,6 +274,29 @@ fn deletion_of_copies_names_those_that_it_has_checked() {
 }
 
 #[test]
+fn damaged_events_of_a_copy_are_reported_instead_of_skipped() {
+    let nodes = Nodes::start(1);
+    nodes.run_ok("topic create orders -p1");
+    for event in ["first\n", "second\n", "third\n"] {
+        nodes.produce("produce orders", event);
+    }
+    nodes.kill(&[0]);
+    let data_dir = &nodes.data_dirs[0];
+    std::fs::create_dir_all(data_dir.join("set-aside")).unwrap();
+    nodes.damage(0, "second");
+    copy_dir(&data_dir.join("groups/1"), &data_dir.join("set-aside/1-1"));
+    // Flips the bit back, so that only the copy is damaged.
+    nodes.damage(0, "recond");
+    nodes.restart(&[0], || ());
+
+    let printed = nodes.run("cluster lost-events orders -p0 --offset 0");
+    assert_eq!(String::from_utf8_lossy(&printed.stdout).lines().count(), 2, "{printed:?}");
+    assert!(stderr(&printed).contains("offsets 1 to 1 are damaged"), "{printed:?}");
+    assert_eq!(printed.status.code(), Some(1));
+    nodes.run_ok("cluster lost-events orders -p0 --offset 2");
+}
+
+#[test]
 fn an_unreadable_copy_hides_no_other_and_is_not_deleted_unasked() {
     let nodes = Nodes::start(1);
     nodes.run_ok("topic create orders -p1");

@@ -23,11 +23,14 @@ use super::{Node, NodeId, SharedView};
 use crate::backoff::Backoff;
 use crate::env::Clock;
 use crate::error::BrokerError;
+use crate::findings::{Finding, Kind, Step, THIS_NODE};
 
 /// The time limit of a request.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for one leader, which may have stalled and been replaced.
 pub const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A forwarded request that gets no response for this long counts towards [`stalled`].
+pub const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// The time kept for the last attempt, so that the deadline does not make its outcome unknown.
 const LAST_ATTEMPT_MIN: Duration = Duration::from_millis(250);
 /// The backoff between attempts. A change of the view ends it early.
@@ -188,6 +191,15 @@ pub async fn within<T, E: From<BrokerError>>(
     attempt: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
     tokio::time::timeout(timeout, attempt).await.unwrap_or_else(|_| Err(response_lost().into()))
+}
+
+/// Returns the failure to record while a request to `leader` waits. The connection may seem to work,
+/// as when a proxy acknowledges its pings.
+pub fn stalled(leader: NodeId) -> Finding {
+    Kind::ForwardingStalled
+        .of_cluster(format!("its clients' requests keep waiting for a response from node {leader}"))
+        .advise("check that node's load, and the network and any proxy between the two")
+        .remedy([Step::RepairNetwork(THIS_NODE), Step::RepairNetwork(leader)])
 }
 
 /// Returns the error of an attempt that may have had an effect.

@@ -441,7 +441,7 @@ impl Node {
             return true;
         }
         let config = &self.inner.config;
-        let timeout = Duration::from_millis(config.tick_ms) * config.election_ticks * 2;
+        let timeout = config.election_timeout() * 2;
         self.inner.peers.was_seen_within(node, timeout)
     }
 

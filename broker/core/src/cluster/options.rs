@@ -68,6 +68,13 @@ pub struct NodeConfig {
     pub auth_is_on: bool,
 }
 
+impl NodeConfig {
+    /// Returns the shortest election timeout.
+    pub(crate) fn election_timeout(&self) -> Duration {
+        Duration::from_millis(self.tick_ms) * self.election_ticks
+    }
+}
+
 /// The settings of automatic balancing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BalancePolicy {

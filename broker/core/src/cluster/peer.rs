@@ -440,6 +440,10 @@ pub trait PeerStreams: Send + Sync + 'static {
     fn relayed_peers(&self) -> Vec<NodeId> {
         Vec::new()
     }
+    /// Returns the peers whose responses usually take longer than `round_trip_max`, sorted by id.
+    fn slow_peers(&self, _round_trip_max: std::time::Duration) -> Vec<NodeId> {
+        Vec::new()
+    }
     /// Closes all streams.
     fn close(&self);
 }

@@ -124,7 +124,7 @@ impl Node {
         reports: &MemberReports,
     ) -> usize {
         let (metadata, config) = (self.metadata(), &self.inner.config);
-        let election_timeout = Duration::from_millis(config.tick_ms) * config.election_ticks;
+        let election_timeout = config.election_timeout();
         let now = self.inner.deps.clock.monotonic();
         let mut behind = 0;
         pending.retain(|raft_group, leaderless_since| {

@@ -28,6 +28,7 @@ kinds! {
     NodeUnresponsive = "node_unresponsive", Problem;
     NodeCutOff = "node_cut_off", Problem;
     LinkBroken = "link_broken", Problem;
+    LinkSlow = "link_slow", Problem;
     NoMajority = "no_majority", Problem;
     TlsModeMismatch = "tls_mode_mismatch", Problem;
 
@@ -36,6 +37,7 @@ kinds! {
     DiskFull = "disk_full", Problem;
     DiskStalled = "disk_stalled", Problem;
     LeadershipUnstable = "leadership_unstable", Problem;
+    ForwardingStalled = "forwarding_stalled", Problem;
     ClockWrong = "clock_wrong", Problem;
     CannotCreateReplicas = "cannot_create_replicas", Problem;
     WritesFailing = "writes_failing", Problem;

@@ -32,8 +32,13 @@ pub(crate) struct RetiredCopy {
     pub(crate) state: ReplicaState,
 }
 
-/// Batches of a copy, and the offset at which to continue if there are more.
-pub(crate) type Page = (Vec<Bytes>, Option<u64>);
+/// Part of a copy.
+pub(crate) struct Page {
+    pub(crate) batches: Vec<Bytes>,
+    pub(crate) damaged: Vec<Range<u64>>,
+    /// Where to continue, if there is more.
+    pub(crate) next_offset: Option<u64>,
+}
 
 impl Engine {
     /// Returns the Raft groups and directories of the copies that were set aside, and of the replicas
@@ -94,8 +99,8 @@ impl Engine {
     ) -> Result<bool, StorageError> {
         let mut next = Some(offsets.start);
         while let Some(from) = next.filter(|from| *from < offsets.end) {
-            let batches;
-            (batches, next) = self.read_retired(copy, from)?;
+            let Page { batches, next_offset, .. } = self.read_retired(copy, from)?;
+            next = next_offset;
             let mut headers = batches.iter().filter_map(|batch| BatchHeader::read(batch).ok());
             if headers.any(|it| it.record_count > 0 && it.base_offset.unsigned_abs() < offsets.end)
             {
@@ -213,6 +218,7 @@ struct PageReader {
     committed: BTreeMap<u64, Bytes>,
     /// The batches without a marker so far, by producer.
     undecided: BTreeMap<i64, Vec<(u64, Bytes)>>,
+    damaged: Vec<Range<u64>>,
     /// Set once the page is full.
     next_offset: Option<u64>,
 }
@@ -220,7 +226,16 @@ struct PageReader {
 impl PageReader {
     /// Compaction has removed all aborted batches from entries that are `compacted`.
     fn visit(&mut self, piece: Piece, is_compacted: bool) -> ControlFlow<()> {
-        let Piece::Entry(entry) = piece else { return ControlFlow::Continue(()) };
+        let entry = match piece {
+            Piece::Entry(entry) => entry,
+            Piece::Hole(hole) => {
+                let offsets = hole.offsets.start.max(self.from)..hole.offsets.end;
+                if !offsets.is_empty() && self.next_offset.is_none() {
+                    self.damaged.push(offsets);
+                }
+                return ControlFlow::Continue(());
+            }
+        };
         if let Ok(Some(MarkerEntry { marker, first_offset, .. })) = MarkerEntry::of(&entry) {
             let batches = self.undecided.remove(&marker.producer.id).unwrap_or_default();
             let first_offset = first_offset.filter(|_| marker.outcome == Outcome::Commit);
@@ -254,6 +269,7 @@ impl PageReader {
     }
 
     fn finish(self) -> Page {
-        (self.committed.into_values().collect(), self.next_offset)
+        let Self { committed, damaged, next_offset, .. } = self;
+        Page { batches: committed.into_values().collect(), damaged, next_offset }
     }
 }

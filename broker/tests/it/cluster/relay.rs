@@ -1,22 +1,26 @@
-//! Broken links: two nodes connect through a third, and a node without any link loses no event.
+//! Broken and slow links: two nodes connect through a third, a node without any link loses no event,
+//! and health tells the truth.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use highwater_proto::internal::relay_service_client::RelayServiceClient;
 use highwater_proto::internal::{TunnelRequest, TunnelResponse};
 use highwater_proto::v1;
+use highwater_proto::v1::health_service_client::HealthServiceClient;
 use highwater_testing::free_address;
 use serde_json::Value;
 use tempfile::TempDir;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::nodes::{Nodes, index_of};
+use super::nodes::{Nodes, RETRY_BACKOFF, index_of};
 use super::processes::{Process, partition_dir};
 use super::repair::corrupt;
 use super::tls::TestPki;
@@ -30,10 +34,18 @@ const RESTORED: &str = "the direct link to a peer works again";
 /// because only its owner tells a direct connection from that of a tunnel.
 struct Network {
     nodes: Vec<Process>,
-    /// For each node, the processes whose connections its proxy drops.
-    blocked: Vec<watch::Sender<Vec<u32>>>,
+    /// For each node, what its proxy does wrong.
+    faults: Vec<watch::Sender<Faults>>,
     _proxies: JoinSet<()>,
     _dir: TempDir,
+}
+
+#[derive(Default)]
+struct Faults {
+    /// The processes whose connections are dropped.
+    blocked: Vec<u32>,
+    /// The time that each 8 KiB, or less, take in each direction.
+    delay: Duration,
 }
 
 impl Network {
@@ -43,14 +55,14 @@ impl Network {
 
     async fn start_with(count: u64, pki: Option<&TestPki>, passes: Passes) -> Self {
         let (dir, mut proxies) = (tempfile::tempdir().unwrap(), JoinSet::new());
-        let (mut seeds, mut internal, mut blocked) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut seeds, mut internal, mut faults) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..count {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let (upstream, pid) = (free_address(), watch::Sender::new(Vec::new()));
+            let (upstream, fault) = (free_address(), watch::Sender::default());
             seeds.push(listener.local_addr().unwrap().to_string());
-            proxies.spawn(proxy(listener, upstream.clone(), passes, pid.subscribe()));
+            proxies.spawn(proxy(listener, upstream.clone(), passes, fault.subscribe()));
             internal.push(upstream);
-            blocked.push(pid);
+            faults.push(fault);
         }
         let mut nodes = Vec::new();
         for id in 1..=count {
@@ -73,7 +85,7 @@ impl Network {
         for node in &nodes {
             node.ready().await;
         }
-        Self { nodes, blocked, _proxies: proxies, _dir: dir }
+        Self { nodes, faults, _proxies: proxies, _dir: dir }
     }
 
     fn node(&mut self, id: u64) -> &mut Process {
@@ -99,13 +111,26 @@ impl Network {
 
     /// Drops the bytes of the connections that `from` has opened, or will open, to `to`.
     fn block(&self, from: u64, to: u64) {
-        self.blocked[index_of(to)].send_modify(|pids| pids.push(self.nodes[index_of(from)].pid()));
+        let pid = self.nodes[index_of(from)].pid();
+        self.faults[index_of(to)].send_modify(|faults| faults.blocked.push(pid));
     }
 
-    fn unblock_all(&self) {
-        for pids in &self.blocked {
-            pids.send_replace(Vec::new());
+    fn repair(&self) {
+        for faults in &self.faults {
+            faults.send_replace(Faults::default());
         }
+    }
+
+    /// Waits until a node's health report has a finding of this kind whose cause contains `text`.
+    async fn reported(&self, id: u64, kind: &str, text: &str) {
+        until(format!("{kind}: {text}"), || async {
+            let mut service = HealthServiceClient::new(self.clients(id).channel());
+            service.survey(v1::SurveyHealthRequest::default()).await.is_ok_and(|report| {
+                let findings = &report.get_ref().findings;
+                findings.iter().any(|it| it.kind == kind && it.cause.contains(text))
+            })
+        })
+        .await;
     }
 
     /// Waits until a node has logged `message` about `peer` this many times. Returns the last line.
@@ -173,12 +198,12 @@ async fn proxy(
     listener: TcpListener,
     upstream: String,
     passes: Passes,
-    blocked: watch::Receiver<Vec<u32>>,
+    faults: watch::Receiver<Faults>,
 ) {
     let mut connections = JoinSet::new();
     while let Ok((mut from, caller)) = listener.accept().await {
         while connections.try_join_next().is_some() {}
-        let (upstream, mut blocked) = (upstream.clone(), blocked.clone());
+        let (upstream, mut faults, delay) = (upstream.clone(), faults.clone(), faults.clone());
         let own = listener.local_addr().unwrap();
         connections.spawn(async move {
             let mut first = [0];
@@ -188,16 +213,35 @@ async fn proxy(
             }
             let Ok(mut to) = TcpStream::connect(upstream).await else { return };
             _ = (from.set_nodelay(true), to.set_nodelay(true));
-            let is_blocked = |pids: &Vec<u32>| pids.iter().any(|pid| owns(*pid, caller, own));
+            let is_blocked = |it: &Faults| it.blocked.iter().any(|pid| owns(*pid, caller, own));
+            let (from, to) = (from.split(), to.split());
+            let both =
+                async { tokio::try_join!(copy(from.0, to.1, &delay), copy(to.0, from.1, &delay)) };
             tokio::select! {
                 biased;
-                _ = blocked.wait_for(is_blocked) => {}
-                _ = tokio::io::copy_bidirectional(&mut from, &mut to) => return,
+                _ = faults.wait_for(is_blocked) => {}
+                _ = both => return,
             }
             // Both sockets stay open, so that neither node gets an error.
-            _ = blocked.wait_for(Vec::is_empty).await;
+            _ = faults.wait_for(|it| it.blocked.is_empty()).await;
         });
     }
+}
+
+async fn copy(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    faults: &watch::Receiver<Faults>,
+) -> std::io::Result<()> {
+    let mut buffer = vec![0; 8 << 10];
+    while let count @ 1.. = from.read(&mut buffer).await? {
+        let delay = faults.borrow().delay;
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+        to.write_all(&buffer[..count]).await?;
+    }
+    to.shutdown().await
 }
 
 /// Whether a process has opened the connection between these loopback addresses.
@@ -234,7 +278,7 @@ async fn node_without_a_link_to_the_metadata_leader_serves_clients() {
     let check = network.clients(leader).cluster().check_health(request).await.unwrap().into_inner();
     assert!(!check.is_safe, "node {relay} is the only relay");
 
-    network.unblock_all();
+    network.repair();
     network.logged(cut_off, RESTORED, leader, 1).await;
     network.logged(leader, RESTORED, cut_off, 1).await;
     network.node(relay).kill();
@@ -257,6 +301,42 @@ async fn link_moves_to_another_relay_if_its_relay_dies() {
     let line = network.logged(1, RELAYED, 2, 2).await;
     assert_eq!(line["relay"], second);
     network.round_trip(1, "relayed again").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_reports_a_slow_network_until_it_is_repaired() {
+    let network = Network::start(3, None).await;
+    network.create_topic(1, 3).await;
+    network.round_trip(1, "fast").await;
+    network.faults[index_of(3)].send_modify(|faults| faults.delay = Duration::from_millis(300));
+    let request = v1::ProduceRequest {
+        topic: "orders".into(),
+        records: vec![record(&"slow ".repeat(200_000))],
+        ..Default::default()
+    };
+    let publish = async {
+        loop {
+            _ = network.clients(1).producer().produce(request.clone()).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
+        }
+    };
+    let check = async {
+        network.reported(2, "link_slow", "nodes 2 and 3").await;
+        let request = v1::CheckHealthRequest { without_node_id: 1 };
+        let check = network.clients(2).cluster().check_health(request).await.unwrap();
+        assert!(!check.get_ref().is_safe, "nodes 2 and 3 could not keep a leader");
+        network.reported(2, "forwarding_stalled", "from node 3").await;
+    };
+    tokio::select! {
+        () = publish => {}
+        () = check => {}
+    }
+    network.repair();
+    until("a healthy cluster", || async {
+        let health = network.clients(2).cluster().get_health(v1::GetHealthRequest {}).await;
+        health.is_ok_and(|health| health.get_ref().healthy)
+    })
+    .await;
 }
 
 /// Asks node 1 for a tunnel to `peer`, and starts HTTP/2 in it.
@@ -335,7 +415,7 @@ async fn publish_to_a_deleted_topic() -> (Network, u64, highwater_client::Admin)
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn cut_off_node_sets_aside_the_events_for_a_topic_that_was_created_again() {
     let (mut network, cut_off, admin) = publish_to_a_deleted_topic().await;
-    network.unblock_all();
+    network.repair();
 
     let copies = || async { admin.set_aside_copies("orders").await.unwrap().copies };
     until("the copy", || async { !copies().await.is_empty() }).await;
@@ -346,7 +426,7 @@ async fn cut_off_node_sets_aside_the_events_for_a_topic_that_was_created_again()
     until("the copy, after a restart", || async { !copies().await.is_empty() }).await;
     let copy = copies().await.remove(0);
     assert_eq!((copy.topic.as_deref(), copy.lost_offset), (Some("orders"), Some(1)));
-    let (batches, _) = admin.read_set_aside(&copy, 0).await.unwrap();
+    let batches = admin.read_set_aside(&copy, 0).await.unwrap().batches;
     assert_eq!(Vec::from_iter(batches.iter().map(|it| it.first_offset())), [1]);
 
     admin.delete_topic("orders").await.unwrap();
@@ -366,13 +446,13 @@ async fn copy_is_kept_if_its_only_event_for_the_new_topic_is_damaged() {
     let at = std::fs::read(&segment).unwrap().windows(4).position(|it| it == b"late").unwrap();
     corrupt(&segment, at as u64);
     node.run();
-    network.unblock_all();
+    network.repair();
 
     let copies = || async { admin.set_aside_copies("orders").await.unwrap().copies };
     let is_kept = || async { copies().await.iter().any(|it| it.lost_offset == Some(1)) };
     until("the copy being kept from the damaged offset", is_kept).await;
     let copy = copies().await.remove(0);
-    let (batches, _) = admin.read_set_aside(&copy, 0).await.unwrap();
+    let batches = admin.read_set_aside(&copy, 0).await.unwrap().batches;
     assert!(batches.is_empty(), "the deleted topic's events stay hidden");
 }
 

@@ -3,6 +3,8 @@
 //! The brokers know only from which offset a recovery has changed the partition, not which side a
 //! copy was on.
 
+use std::ops::Range;
+
 use highwater_client::{Admin, AdminError, SetAsideCopy, StoredBatch, reason};
 
 /// What the partition has at the offsets of a copy's batch.
@@ -27,23 +29,36 @@ pub(super) async fn lost_offset(
     // As in Raft, logs that agree at one offset agree before it.
     let mut next = Some((changed_from - 1).max(0));
     let mut may_restart = changed_from > 1;
+    // The damaged offsets that a recovery has changed, and after which the logs do not agree.
+    let mut damaged: Vec<Range<i64>> = Vec::new();
     'pages: while let Some(offset) = next {
-        let batches;
-        (batches, next) = admin.read_set_aside(copy, offset).await?;
-        for batch in batches.iter().filter(|batch| batch.record_count() > 0) {
+        let page = admin.read_set_aside(copy, offset).await?;
+        next = page.next_offset;
+        let changed = page.damaged.iter().map(|it| it.start.max(changed_from)..it.end);
+        damaged.extend(changed.filter(|it| !it.is_empty()));
+        for batch in page.batches.iter().filter(|batch| batch.record_count() > 0) {
             let is_earlier = batch.first_offset() < changed_from;
             match counterpart(admin, topic, copy.partition, batch).await {
-                Counterpart::Same => may_restart = false,
+                Counterpart::Same => {
+                    may_restart = false;
+                    damaged.retain(|it| it.start > batch.first_offset());
+                }
                 Counterpart::Unknown if is_earlier => {}
                 Counterpart::Other if is_earlier && may_restart => {
                     (next, may_restart) = (Some(0), false);
                     continue 'pages;
                 }
-                Counterpart::Other | Counterpart::Unknown => return Ok(Some(batch.first_offset())),
+                Counterpart::Other | Counterpart::Unknown => {
+                    return Ok(damaged
+                        .iter()
+                        .map(|it| it.start)
+                        .chain([batch.first_offset()])
+                        .min());
+                }
             }
         }
     }
-    Ok(None)
+    Ok(damaged.iter().map(|it| it.start).min())
 }
 
 async fn counterpart(

@@ -416,6 +416,9 @@ pub struct NodeStatus {
     /// How often it has seen other nodes crash in a row, by node id. Lacks those that are stable again.
     #[prost(btree_map = "uint64, uint32", tag = "16")]
     pub crashes: ::prost::alloc::collections::BTreeMap<u64, u32>,
+    /// The nodes to which a round trip usually takes longer than its election timeout, sorted by id.
+    #[prost(uint64, repeated, tag = "17")]
+    pub slow_node_ids: ::prost::alloc::vec::Vec<u64>,
 }
 /// A node from which nothing arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -5142,7 +5142,8 @@ pub struct SetAsideCopy {
     /// The gaps that a salvage has left in the partition, and in which the copy has events.
     #[prost(message, repeated, tag = "8")]
     pub gaps: ::prost::alloc::vec::Vec<LostOffsets>,
-    /// Whether there may be other such gaps, which the cluster has no record of.
+    /// Whether there may be other such gaps, which the cluster has no record of, or which the copy's
+    /// damage hides.
     #[prost(bool, tag = "9")]
     pub has_unknown_gaps: bool,
     /// Why the node could not read the copy, if so. Its offsets are then unknown.
@@ -5165,7 +5166,7 @@ pub struct ReadSetAsideRequest {
 }
 /// Part of a copy.
 #[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadSetAsideResponse {
     /// Record batches in their stored form. The first may start before the requested offset.
     #[prost(bytes = "bytes", repeated, tag = "1")]
@@ -5173,6 +5174,9 @@ pub struct ReadSetAsideResponse {
     /// The offset at which to continue. Absent at the end of the copy.
     #[prost(int64, optional, tag = "2")]
     pub next_offset: ::core::option::Option<i64>,
+    /// The offsets in this part that are damaged, and so have no batch.
+    #[prost(message, repeated, tag = "3")]
+    pub damaged: ::prost::alloc::vec::Vec<LostOffsets>,
 }
 /// Selects the copies to delete.
 #[non_exhaustive]

@@ -79,12 +79,12 @@ impl NodeReports {
         [&self.dead, &self.unresponsive, &self.stalled].iter().any(|nodes| nodes.contains(&node))
     }
 
-    /// Whether two running nodes would still exchange messages without the `stopped` ones.
+    /// Whether two running nodes would still exchange messages in time without the `stopped` ones.
     pub(super) fn stays_linked(&self, a: NodeId, b: NodeId, stopped: &[NodeId]) -> bool {
         self.connectivity.stays_linked(a, b, stopped)
     }
 
-    /// Reports the broken links, and the unresponsive nodes that nothing else explains.
+    /// Reports the broken and slow links, and the unresponsive nodes that nothing else explains.
     pub(super) fn network_findings(&self) -> Vec<Finding> {
         let own = self.own;
         let is_explained =

@@ -57,7 +57,7 @@ impl ClusterState {
             unfit.find(|it| is_served && matches!(it, Unfit::NoListener | Unfit::NoStore))
         };
         match group.members.iter().filter(could_lead).map(|it| (unfit(it), it.node_id)).min() {
-            None => Some("the link between its other replicas is broken".to_owned()),
+            None => Some("the link between its other replicas is broken or slow".to_owned()),
             Some((Some(why), node)) => {
                 Some(format!("node {node} would lead it, and {}", why.describe()))
             }
@@ -118,11 +118,13 @@ impl Node {
         let more = blocked.len().saturating_sub(BLOCKERS_LISTED_MAX);
         let lines = listed.chain((more > 0).then(|| format!("and {more} more partitions")));
         let needed = lines.map(|line| Kind::NeededForQuorum.of_cluster(line).message);
-        let cannot_start = reports.named_findings().filter(|finding| {
-            Kind::NextStartFails.matches(finding)
-                && nodes.iter().any(|it| it.to_string() == finding.name)
+        // The nodes that stop must be able to start again, and the others to keep leading.
+        let of_nodes = reports.named_findings().filter(|finding| {
+            let stops = nodes.iter().any(|it| it.to_string() == finding.name);
+            let blocker = if stops { Kind::NextStartFails } else { Kind::LeadershipUnstable };
+            blocker.matches(finding)
         });
-        cannot_start.chain(needed).collect()
+        of_nodes.chain(needed).collect()
     }
 
     /// Returns the notices about the names of racks, which decide what stops together.

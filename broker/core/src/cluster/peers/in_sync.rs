@@ -261,7 +261,7 @@ impl Node {
     fn links(&self, announcer: &Announcer) -> BTreeMap<NodeId, Link> {
         let config = &self.inner.config;
         // The leader compares followers with a commit index that is at most this old.
-        let sample_age_max = Duration::from_millis(config.tick_ms) * config.election_ticks * 2;
+        let sample_age_max = config.election_timeout() * 2;
         let now = self.inner.deps.clock.monotonic();
         let link = |node: NodeId| match announcer.connected_since.get(&node) {
             Some(since) if now.saturating_sub(*since) > sample_age_max => (node, Link::Established),

@@ -13,7 +13,7 @@ use crate::replica::SetAsideSizes;
 
 #[derive(Default)]
 pub(crate) struct StatusBoard {
-    /// The fields of this node's status that take a system call.
+    /// The fields of this node's status that take a system call, or many locks.
     pub(super) measured: Mutex<NodeStatus>,
     pub(super) is_disk_stalled: AtomicBool,
     pub(super) received: Mutex<BTreeMap<NodeId, Arc<NodeStatus>>>,

@@ -149,7 +149,7 @@ impl Node {
         }
     }
 
-    /// Measures the disk's space and the limit on open files. Blocks.
+    /// Measures the disk's space, the limit on open files, and the links. Blocks.
     pub(crate) fn measure_capacity(&self) {
         let (disk, dir) = (&self.inner.deps.disk, &self.inner.config.data_dir);
         let (space, is_disk_full) = self.disk();
@@ -162,6 +162,7 @@ impl Node {
             replicas_max: open_files::replicas_max(self.file_demand_with(0)),
             is_disk_full,
             stalled_moves,
+            slow_node_ids: self.inner.deps.streams.slow_peers(self.inner.config.election_timeout()),
             ..NodeStatus::default()
         };
     }

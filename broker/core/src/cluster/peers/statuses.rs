@@ -38,6 +38,8 @@ pub(crate) struct Connectivity {
     pub(crate) cut_off: Vec<NodeId>,
     /// The broken links between running members, including those of `cut_off`.
     pub(crate) broken_links: BTreeMap<Link, Detour>,
+    /// The other links between running members that are too slow for a leader to stay elected.
+    pub(crate) slow_links: BTreeSet<Link>,
 }
 
 /// Two nodes, the lower ID first. It has no direction: a node that receives nothing over a link
@@ -63,16 +65,19 @@ impl Connectivity {
         self.broken_links.get(&link(a, b)) == Some(&Detour::None)
     }
 
-    /// Whether two running nodes would still exchange messages without the `stopped` ones.
+    /// Whether two running nodes would still exchange messages in time without the `stopped` ones.
     pub(crate) fn stays_linked(&self, a: NodeId, b: NodeId, stopped: &[NodeId]) -> bool {
-        let is_direct = |one, other| !self.broken_links.contains_key(&link(one, other));
+        let is_direct = |one, other| {
+            let link = link(one, other);
+            !self.broken_links.contains_key(&link) && !self.slow_links.contains(&link)
+        };
+        let is_relayed = self.broken_links.get(&link(a, b)) == Some(&Detour::Relayed);
         let mut relays =
             self.running.iter().filter(|it| ![a, b].contains(it) && !stopped.contains(it));
-        is_direct(a, b)
-            || (!self.is_severed(a, b) && relays.any(|it| is_direct(a, *it) && is_direct(*it, b)))
+        is_direct(a, b) || (is_relayed && relays.any(|it| is_direct(a, *it) && is_direct(*it, b)))
     }
 
-    /// Reports each node that is cut off, and then each other broken link.
+    /// Reports each node that is cut off, and then each other broken or slow link.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let nodes = self.cut_off.iter().map(|&node| {
             let links = self.broken_links.iter().filter(|((a, b), _)| *a == node || *b == node);
@@ -100,7 +105,19 @@ impl Connectivity {
             let finding = Kind::LinkBroken.of_cluster(cause).advise("check the network");
             finding.remedy([Step::RepairNetwork(a), Step::RepairNetwork(b)])
         });
-        nodes.chain(links).collect()
+        let slow = self.slow_links.iter().map(|&(a, b)| {
+            let cause = format!(
+                "the link between nodes {a} and {b} is slow: a round trip takes longer than the \
+                 election timeout"
+            );
+            Kind::LinkSlow
+                .of_cluster(cause)
+                .advise(
+                    "check the network and their load, or raise raft.election_ticks on all nodes",
+                )
+                .remedy([Step::RepairNetwork(a), Step::RepairNetwork(b)])
+        });
+        nodes.chain(links).chain(slow).collect()
     }
 }
 
@@ -167,8 +184,10 @@ impl NodeStatuses {
             *node == self.own || reports().any(|(_, status)| silence_in(status, *node).is_none())
         };
         let (running, down): (BTreeSet<NodeId>, _) = members.iter().copied().partition(is_running);
-        let mut broken_links = BTreeMap::new();
+        let (mut broken_links, mut slow_links) = (BTreeMap::new(), BTreeSet::new());
         for (&node, status) in reports() {
+            let slow = status.slow_node_ids.iter().filter(|peer| running.contains(peer));
+            slow_links.extend(slow.map(|peer| link(node, *peer)));
             let silent = status.silent.iter().map(|peer| peer.node_id);
             let suspects = silent.chain(status.relayed_node_ids.iter().copied());
             for peer in suspects.filter(|peer| running.contains(peer)) {
@@ -181,6 +200,7 @@ impl NodeStatuses {
                 }
             }
         }
+        slow_links.retain(|link| !broken_links.contains_key(link));
         let reached = members.iter().filter(|node| self.reaches(**node));
         Connectivity {
             has_majority: reached.count() > members.len() / 2,
@@ -188,6 +208,7 @@ impl NodeStatuses {
             cut_off: find_cut_off(running.len(), broken_links.keys().copied().collect()),
             running: running.into_iter().collect(),
             broken_links,
+            slow_links,
         }
     }
 
@@ -368,6 +389,17 @@ mod tests {
             network.silent_ms = BROKEN_AFTER_MS - 1;
             assert_eq!(network.agreed(&[]).texts(), [""; 0]);
         }
+    }
+
+    #[test]
+    fn slow_link_is_reported_and_no_majority_may_depend_on_it() {
+        let mut statuses = Network::new(3, |_, _| false).statuses_at(1);
+        let status = NodeStatus { slow_node_ids: vec![2], ..NodeStatus::default() };
+        statuses.by_node.insert(3, Arc::new(status));
+        let merged = statuses.connectivity(&[1, 2, 3]);
+        let [text] = &merged.texts()[..] else { panic!("{merged:?}") };
+        assert!(text.starts_with("the link between nodes 2 and 3 is slow"), "{text}");
+        assert!(!merged.stays_linked(2, 3, &[]) && merged.stays_linked(1, 3, &[2]));
     }
 
     #[test]

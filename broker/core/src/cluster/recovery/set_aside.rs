@@ -158,9 +158,15 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
             let copy = engine.retired_copy(*group, directory).map_err(failed)?;
             let from = u64::try_from(offset)
                 .map_err(|_| invalid("offset", "must not be negative".into()))?;
-            let (batches, next_offset) = engine.read_retired(&copy, from).map_err(failed)?;
+            let read = engine.read_retired(&copy, from).map_err(failed)?;
             let page = response.read.insert(v1::ReadSetAsideResponse::default());
-            (page.batches, page.next_offset) = (batches, next_offset.map(u64::cast_signed));
+            (page.batches, page.next_offset) =
+                (read.batches, read.next_offset.map(u64::cast_signed));
+            for offsets in read.damaged {
+                let damaged = page.damaged.push_mut(v1::LostOffsets::default());
+                (damaged.start, damaged.end) =
+                    (offsets.start.cast_signed(), offsets.end.cast_signed());
+            }
         }
         Some(Request::Delete(_)) | None => return Err(invalid("request", "is required".into())),
     }
@@ -236,7 +242,7 @@ fn add_offsets(
             if let (Some(offset), None) = (truncated, end)
                 && !node.engine().has_events(copy, offset..u64::MAX)?
             {
-                truncated = None;
+                (truncated, described.has_unknown_gaps) = (None, true);
             }
             state.conflict.map(|conflict| conflict.offset).or(truncated)
         }

@@ -2,6 +2,7 @@
 //! left to the caller, which knows whether they are safe.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,8 +22,10 @@ use super::failures::{peer_error, was_not_sent};
 use super::peer_streams::GrpcPeerStreams;
 use super::routes::Route;
 use super::{node_methods, sender};
+use crate::cluster::forwarding::{STALLED_AFTER, stalled};
 use crate::cluster::peer::{PeerCalls, PeerError};
 use crate::error::BrokerError;
+use crate::metrics::Metrics;
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 use crate::rpc::status::status as status_of;
 use crate::service::produce_timeout;
@@ -50,6 +53,7 @@ pub(crate) struct GrpcPeerCalls {
     dialer: Dialer,
     /// Provides this node's identity and the peers' addresses.
     streams: Arc<GrpcPeerStreams>,
+    metrics: Arc<Metrics>,
     channels: Mutex<HashMap<(String, ExpectedPeer), (Route, Channel)>>,
 }
 
@@ -64,8 +68,12 @@ enum ExpectedPeer {
 
 impl GrpcPeerCalls {
     /// Creates the client. Its calls use separate connections from the Raft streams.
-    pub(crate) fn new(dialer: Dialer, streams: Arc<GrpcPeerStreams>) -> Self {
-        Self { dialer, streams, channels: Mutex::default() }
+    pub(crate) fn new(
+        dialer: Dialer,
+        streams: Arc<GrpcPeerStreams>,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        Self { dialer, streams, metrics, channels: Mutex::default() }
     }
 
     fn channel(&self, address: &str, expected: ExpectedPeer) -> Result<Channel, PeerError> {
@@ -160,6 +168,19 @@ impl GrpcPeerCalls {
             false => status,
         });
         decode(address, response)
+    }
+
+    /// Awaits a call that should not take long, and tells health for as long as it does.
+    async fn watch<T>(&self, address: &str, call: impl Future<Output = T>) -> T {
+        let mut call = pin!(call);
+        loop {
+            if let Ok(outcome) = tokio::time::timeout(STALLED_AFTER, &mut call).await {
+                return outcome;
+            }
+            for node in self.streams.nodes_at(address) {
+                self.metrics.findings().record_failure(stalled(node));
+            }
+        }
     }
 
     /// Makes one call with a deadline, which is also sent to the peer.
@@ -344,7 +365,8 @@ impl PeerCalls for GrpcPeerCalls {
         let wait = produce_timeout(request.requests.first().map_or(0, |it| it.timeout_ms));
         let deadline = CALL_TIMEOUT.saturating_add(wait);
         let Some(response) = self.streams.try_publish(address, &request, deadline) else {
-            return self.call_leader(address, node_methods::FORWARD_BATCHES, request, wait).await;
+            let call = self.call_leader(address, node_methods::FORWARD_BATCHES, request, wait);
+            return self.watch(address, call).await;
         };
         let why = match tokio::time::timeout(deadline, response).await {
             Ok(Ok(response)) => return Ok(response),
@@ -650,7 +672,7 @@ mod tests {
         let tasks = Tasks::new(tokio::runtime::Handle::current());
         let dialer = Dialer::new(None, tasks.clone());
         let streams = Arc::new(GrpcPeerStreams::new(tasks, dialer.clone()));
-        let calls = GrpcPeerCalls::new(dialer, streams);
+        let calls = GrpcPeerCalls::new(dialer, streams, Arc::new(Metrics::new()));
 
         for error in [
             calls.propose_metadata(&address, Default::default()).await.unwrap_err(),

@@ -193,6 +193,17 @@ impl PeerStreams for GrpcPeerStreams {
         self.dialer.routes().relayed_peers()
     }
 
+    fn slow_peers(&self, round_trip_max: Duration) -> Vec<NodeId> {
+        let is_slow = |peer: &Peer| {
+            let senders = peer.slot.read().clone().unwrap_or_default();
+            senders.iter().flat_map(|it| &it.link).any(|link| link.round_trip() > round_trip_max)
+        };
+        let peers = self.peers.read();
+        let mut slow = Vec::from_iter(peers.iter().filter(|it| is_slow(it.1)).map(|it| *it.0));
+        slow.sort_unstable();
+        slow
+    }
+
     fn close(&self) {
         self.peers.write().clear();
         self.events.send_replace(None);

@@ -22,11 +22,13 @@ use super::shared::Shared;
 use crate::budget::ReadLimits;
 use crate::cluster::Node;
 use crate::env::Clock;
+use crate::metrics::Metrics;
 
 /// Publishes events and serves subscriptions, wherever the partitions' leaders are.
 pub(crate) struct PubSubService {
     node: Node,
     clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
     read_limits: Arc<ReadLimits>,
     authorizer: Arc<Authorizer>,
     quotas: Arc<QuotaService>,
@@ -46,6 +48,7 @@ impl PubSubService {
         Arc::new(Self {
             node: shared.node.clone(),
             clock: Arc::clone(&shared.clock),
+            metrics: Arc::clone(&shared.metrics),
             read_limits: Arc::clone(&shared.read_limits),
             authorizer: Arc::clone(&shared.authorizer),
             quotas: Arc::clone(quotas),

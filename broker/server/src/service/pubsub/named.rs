@@ -29,6 +29,7 @@ use super::definition::applied_settings;
 use super::{PubSubService, events};
 use crate::access::Principal;
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
+use crate::cluster::forwarding::{STALLED_AFTER, stalled};
 use crate::cluster::{NodeId, QueueOrder, QueueView, SharedView};
 use crate::env::random_seed;
 use crate::error::BrokerError;
@@ -55,8 +56,9 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 /// A link is dropped after this much silence. A leader sends a heartbeat after one idle second.
 const LINK_SILENCE_MAX: Duration = Duration::from_secs(5);
-/// The limit while its node is known to be up. New links would only add to that node's load.
-const LIVE_LINK_SILENCE_MAX: Duration = Duration::from_secs(20);
+/// The limit while its node is known to be up. New links would only add to that node's load, and
+/// would restart the transfer of a large event on a slow network.
+const LIVE_LINK_SILENCE_MAX: Duration = Duration::from_secs(60);
 /// How long a stream that has ended waits for the leaders to close its links.
 const CLOSE_WAIT_MAX: Duration = Duration::from_millis(400);
 
@@ -404,6 +406,9 @@ impl NamedStream {
         let useless = self.links.iter().filter(|(node, link)| {
             let silence = now.saturating_sub(link.last_response_at);
             if leaders.contains(*node) {
+                if silence >= STALLED_AFTER {
+                    self.service.metrics.findings().record_failure(stalled(**node));
+                }
                 return silence >= LIVE_LINK_SILENCE_MAX;
             }
             !self.machine.has_partitions(**node) || silence >= LINK_SILENCE_MAX

@@ -87,9 +87,12 @@ impl Inbound<'_> {
         while let Poll::Ready(request) =
             self.framed.poll_receive(INTERNAL_MESSAGE_BYTES_MAX, context)?
         {
-            let Some(Request { batch, call_id, publish, timeout_ms }) = request else {
+            let Some(Request { batch, call_id, publish, timeout_ms, is_ping }) = request else {
                 return Poll::Ready(Ok(()));
             };
+            if is_ping {
+                self.framed.push(&Response { is_pong: true, ..Response::default() });
+            }
             if let Some(batch) = batch {
                 self.listener.deliver(self.from, batch);
             }
@@ -120,7 +123,7 @@ impl Inbound<'_> {
                 Some(Poll::Ready(published)) => Some(published),
                 None => None,
             };
-            self.framed.push(&Response { call_id: running.id, published, is_closing: false });
+            self.framed.push(&Response { call_id: running.id, published, ..Response::default() });
             true
         });
         finished.for_each(drop);

@@ -8,12 +8,13 @@
 //! | --- | --- | --- |
 //! | 1 | [`PREFACE`] and a `PeerHello` | a [`HelloResponse`] |
 //! | 2 | a [`Request`] for each batch or publish | a [`Response`] for each publish |
-//! | keepalive | an empty frame, regularly | an empty frame, regularly while it receives data |
+//! | keepalive | a ping, regularly | a pong for each, and an empty frame while it receives data |
 //! | end | closes the link once it has all responses | announces that it is stopping |
 
 mod framed;
 mod inbound;
 mod outbound;
+mod round_trips;
 
 use std::time::Duration;
 
@@ -58,6 +59,8 @@ struct Request {
     /// How long the caller waits for `publish`. The listening node then cancels it.
     #[prost(uint64, tag = "4")]
     timeout_ms: u64,
+    #[prost(bool, tag = "5")]
+    is_ping: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -70,6 +73,8 @@ struct Response {
     /// The listening node is stopping, and wants no more publishes.
     #[prost(bool, tag = "3")]
     is_closing: bool,
+    #[prost(bool, tag = "4")]
+    is_pong: bool,
 }
 
 #[cfg(test)]

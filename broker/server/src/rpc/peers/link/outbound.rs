@@ -20,6 +20,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::oneshot;
 
 use super::framed::Framed;
+use super::round_trips::RoundTrips;
 use super::{CALLS_MAX, HELLO_BYTES_MAX, HelloResponse, PREFACE, Request, Response};
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 use crate::rpc::peers::batches::batch_bytes;
@@ -44,6 +45,7 @@ struct State {
     calls: BTreeMap<u64, oneshot::Sender<ForwardBatchesResponse>>,
     last_call_id: u64,
     is_closing: bool,
+    round_trips: RoundTrips,
 }
 
 impl Link {
@@ -60,8 +62,9 @@ impl Link {
         let HelloResponse { hello, rejection } = framed.receive(HELLO_BYTES_MAX).await?;
         let hello =
             hello.ok_or_else(|| io::Error::new(io::ErrorKind::PermissionDenied, rejection))?;
-        let (idle_task, calls, last_call_id, is_closing) = Default::default();
-        let state = State { framed, queued, idle_task, calls, last_call_id, is_closing };
+        let (idle_task, calls, last_call_id, is_closing, round_trips) = Default::default();
+        let state =
+            State { framed, queued, idle_task, calls, last_call_id, is_closing, round_trips };
         Ok((Self(Mutex::new(state)), hello))
     }
 
@@ -85,8 +88,14 @@ impl Link {
         let (call_id, (responder, response)) = (state.last_call_id, oneshot::channel());
         state.calls.insert(call_id, responder);
         let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-        state.write(&Request { batch: None, call_id, publish: Some(request.clone()), timeout_ms });
+        let publish = Some(request.clone());
+        state.write(&Request { call_id, publish, timeout_ms, ..Request::default() });
         Some(response)
+    }
+
+    /// Returns the median of the recent round trips.
+    pub(in crate::rpc::peers) fn round_trip(&self) -> Duration {
+        self.0.lock().round_trips.median()
     }
 
     fn lock_if_idle(&self, frame_bytes: u64) -> Option<MutexGuard<'_, State>> {
@@ -127,10 +136,13 @@ impl State {
         while let Poll::Ready(response) =
             self.framed.poll_receive(INTERNAL_MESSAGE_BYTES_MAX, context)?
         {
-            let Response { call_id, published, is_closing } =
+            let Response { call_id, published, is_closing, is_pong } =
                 response.ok_or_else(|| io::Error::other("the peer closed the stream"))?;
             if let Some((responder, published)) = self.calls.remove(&call_id).zip(published) {
                 _ = responder.send(published);
+            }
+            if is_pong {
+                self.round_trips.record_pong();
             }
             self.is_closing |= is_closing;
         }
@@ -138,7 +150,8 @@ impl State {
             return Poll::Ready(Ok(()));
         }
         while self.framed.keepalive.poll_interval(context)?.is_ready() {
-            self.framed.push(&Request::default());
+            self.round_trips.record_ping();
+            self.framed.push(&Request { is_ping: true, ..Request::default() });
         }
         loop {
             ready!(self.framed.poll_flush(context))?;

@@ -173,6 +173,7 @@ async fn idle_link_stays_open_and_each_end_notices_that_the_other_is_silent() {
         ended = &mut listener => panic!("{ended:?}"),
     }
     assert!(delivered.try_recv().is_err(), "a keepalive is no sign that the node works");
+    assert_eq!(link.round_trip(), Duration::ZERO, "each ping has had its pong");
     assert_eq!(link.run(pending::<()>()).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
     assert_eq!(listener.await.unwrap_err().kind(), io::ErrorKind::TimedOut);
 }

@@ -439,7 +439,7 @@ step_chaos() {
 # All features at once, checked against a ledger after each of the rounds $1.
 run_combined() { NO_BUILD=1 scripts/chaos --clients combined --seed 1 --steps "$1"; }
 step_combined() { run_combined evolve_schema+add_partitions+change_permissions+read_errors+no_permission; }
-step_backups() { run_combined change_filter+restore,clock_ahead,follow_remedies; }
+step_backups() { run_combined change_filter+restore,clock_ahead,follow_remedies+unstable_network; }
 step_copies() { run_combined reset_connections+recover_tiered+migrate+roll_back_source,copy_cluster+copy_starts_first; }
 step_switches() { run_combined change_filter+switch_over,change_filter+fail_over; }
 

@@ -18,7 +18,7 @@
 operations=(back_up restore fail_over grow shrink change_settings change_permissions evolve_schema
     add_partitions kill_workers fill_disk clock_behind clock_ahead start_ahead store_down store_hangs
     read_errors no_permission switch_over migrate roll_back_source copy_cluster copy_starts_first
-    recover_tiered change_filter reset_connections follow_remedies)
+    recover_tiered change_filter reset_connections follow_remedies unstable_network)
 
 # Sets `choice` to one of the arguments.
 choose() { shift $((RANDOM % $#)); choice=$1; }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A step in which only the remedies that health names end a fault. Sourced by scripts/chaos, never run.
+# Steps in which only the remedies that health names end a fault. Sourced by scripts/chaos, never run.
 
 # Prints the machine that runs the node with ID $1.
 machine_of() {
@@ -34,7 +34,7 @@ apply_remedies() {
             say "    remedy for $(jq -r .kind <<<"$finding"): $remedy"
             break
         done < <(jq -c '.remedies[]' <<<"$finding")
-    done < <(jq -c '.findings[] | select(.severity == "problem")' <<<"$output")
+    done < <(jq -c '.findings[] | select(.severity == "problem" and .remedies != [])' <<<"$output")
     return 1
 }
 
@@ -60,4 +60,25 @@ follow_remedies() {
     erase_disk "$node"
     start_node "$node"
     expect_remedied 'empty data directory'
+}
+
+# Node $1 receives nothing from the others for 1.2 s in every 4 s, until `unblock` ends that.
+interrupt_regularly() {
+    local node hosts=''
+    for node in $(others "$1"); do hosts+="$(host "$node"),"; done
+    block "$1" saddr
+    while in_net "$1" nft add rule inet chaos input ip saddr "{ $hosts }" drop; do
+        sleep 1.2
+        in_net "$1" nft flush chain inet chaos input || break
+        sleep 2.8
+    done 2>/dev/null &
+}
+
+unstable_network() {
+    local node
+    say "  the network between the nodes fails for longer than an election timeout, every 4 s"
+    for node in "${nodes[@]}"; do interrupt_regularly "$node"; done
+    expect_remedied leadership_unstable
+    # A node that leads nothing disturbs no client, so no remedy need have named it.
+    for node in "${nodes[@]}"; do unblock "$node" 2>/dev/null || true; done
 }

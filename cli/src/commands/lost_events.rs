@@ -174,6 +174,9 @@ fn copy_table(copies: &[SetAsideCopy]) -> String {
         let ranges = Vec::from_iter(lost_ranges(copy).iter().map(|it| describe_range(copy, it)));
         let lost = match (ranges.is_empty(), copy.end_offset) {
             _ if let Some(error) = &copy.error => format!("unknown: {error}"),
+            (false, None) if copy.has_unknown_gaps => {
+                format!("{}, and any that the copy's damage hides", ranges.join(", "))
+            }
             (false, _) if copy.has_unknown_gaps => format!("{}, and any gaps", ranges.join(", ")),
             (false, _) => ranges.join(", "),
             (true, None) if copy.has_unknown_gaps => "unknown: the copy is damaged".to_owned(),

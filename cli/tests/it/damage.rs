@@ -189,7 +189,7 @@ fn a_node_that_returns_after_a_salvage_has_the_events_of_its_gaps() {
     nodes.until_output("cluster recover --all --dry-run", "damaged events at offsets 1, 3");
     nodes.run_ok("cluster recover --all");
     nodes.restart(&[2], || ());
-    nodes.until_output("cluster lost-events", "1 to 1\n");
+    nodes.until_output("cluster lost-events", "1 to 1, and any that the copy's damage hides\n");
     let lost: Value =
         serde_json::from_str(&nodes.run_ok("cluster lost-events orders -p0")).unwrap();
     assert_eq!(lost["value"], "second");

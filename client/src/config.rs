@@ -232,7 +232,8 @@ impl ClientBuilder {
     /// [`Client::connections`](crate::Client::connections) returns their states.
     ///
     /// By default a breaker opens if, of at least three calls in ten seconds, half failed or 80%
-    /// took 1.5 s or longer. It allows one probe after 250 ms.
+    /// took 1.5 s or longer. It allows one probe after 250 ms. A slow unary call is not counted,
+    /// because the broker may be waiting for another node.
     pub fn connection_breaker(mut self, policy: BreakerPolicy) -> Self {
         self.config.breaker = policy;
         self

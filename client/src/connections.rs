@@ -41,7 +41,7 @@ use crate::env::Env;
 use crate::error::{Refusal, reason};
 use crate::types::NodeDescription;
 use admin_socket::AdminSocket;
-pub(crate) use guarded::{BrokerWait, GuardedChannel};
+pub(crate) use guarded::{BrokerWait, GuardedChannel, MayWaitForPeers};
 pub use notice::RoutingNotice;
 pub(crate) use routes::{Routes, parse_forwarded};
 use search::Search;

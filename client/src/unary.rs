@@ -20,7 +20,7 @@ use tonic::{Request, Response, Status};
 
 use crate::admin::Admin;
 use crate::config::Backoff;
-use crate::connections::{BrokerWait, GuardedChannel, MESSAGE_BYTES_MAX};
+use crate::connections::{BrokerWait, GuardedChannel, MESSAGE_BYTES_MAX, MayWaitForPeers};
 use crate::error::{AdminError, Refusal};
 use crate::metadata::{NodeOrder, with_timeout};
 
@@ -199,6 +199,7 @@ pub(crate) async fn send(
     timeout: Duration,
 ) -> Result<Response<Bytes>, Refusal> {
     request.set_timeout(timeout);
+    request.extensions_mut().insert(MayWaitForPeers);
     let mut grpc = Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let call = async {
         let ready = grpc.ready().await;

@@ -31,6 +31,11 @@ use crate::error::{Refusal, reason};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BrokerWait(pub(crate) Duration);
 
+/// A request extension for a call that the broker may hold while it waits for another node, such as
+/// a partition's missing leader. If it is slow, it says nothing about the broker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MayWaitForPeers;
+
 /// A call that only tests a route. It bypasses the circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Probe {
@@ -75,6 +80,7 @@ struct Call {
     guarded: GuardedChannel,
     started: tokio::time::Instant,
     wait: Duration,
+    may_wait_for_peers: bool,
 }
 
 impl GuardedChannel {
@@ -245,6 +251,9 @@ impl Call {
         }
         let Some(permit) = self.permit.take() else { return };
         let now = self.guarded.env.now();
+        if self.may_wait_for_peers && self.guarded.breaker.is_slow(self.elapsed(now)) {
+            return;
+        }
         let before = self.guarded.state();
         let call_outcome = if failed { CallOutcome::Failure } else { CallOutcome::Success };
         permit.finish(call_outcome, self.elapsed(now), now);
@@ -324,7 +333,10 @@ impl Service<http::Request<Body>> for GuardedChannel {
             return Box::pin(async move { Err(status.into()) });
         };
         let wait = request.extensions().get().map_or(Duration::ZERO, |BrokerWait(wait)| *wait);
-        let mut call = Call { permit, is_finished: false, guarded: self.clone(), started, wait };
+        let may_wait_for_peers = request.extensions().get::<MayWaitForPeers>().is_some();
+        let guarded = self.clone();
+        let mut call =
+            Call { permit, is_finished: false, guarded, started, wait, may_wait_for_peers };
         if let Some(authorization) = &self.authorization {
             request
                 .headers_mut()
@@ -387,6 +399,31 @@ mod tests {
     use super::*;
     use crate::breaker::BreakerPolicy;
     use crate::tasks::Task;
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_calls_open_the_breaker_unless_they_may_wait_for_another_node() {
+        for (may_wait_for_peers, expected) in
+            [(true, BreakerState::Closed), (false, BreakerState::Open)]
+        {
+            let (env, policy) =
+                (Env::new(Handle::current(), Some(1)), BreakerPolicy::for_connections());
+            let breaker = Arc::new(CircuitBreaker::new(policy, env.now()));
+            let channel = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
+            let guarded = GuardedChannel::new(&"127.0.0.1:1".into(), channel, breaker, env.clone());
+            let start = |_| Call {
+                permit: guarded.breaker.try_permit(env.now()).ok(),
+                is_finished: false,
+                guarded: guarded.clone(),
+                started: env.now(),
+                wait: Duration::ZERO,
+                may_wait_for_peers,
+            };
+            let calls = Vec::from_iter((0..3).map(start));
+            tokio::time::advance(Duration::from_secs(2)).await;
+            drop(calls);
+            assert_eq!(guarded.state(), expected);
+        }
+    }
 
     #[tokio::test]
     async fn call_fails_immediately_if_the_channel_task_ended_after_poll_ready() {

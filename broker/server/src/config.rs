@@ -155,6 +155,9 @@ pub struct OidcOptions {
     /// The claim that lists the user's groups, which rules name as `Group:NAME`. Dots select nested
     /// fields: `realm_access.roles`. Without it, such rules match no client.
     pub groups_claim: Option<String>,
+    /// Whether a token without that claim is rejected, so that a client cannot evade a group's deny
+    /// rule by requesting fewer scopes.
+    pub require_groups_claim: bool,
     /// A file with the bearer token with which the broker fetches the provider's keys.
     pub token_file: Option<PathBuf>,
 }

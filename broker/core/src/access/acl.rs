@@ -166,8 +166,13 @@ impl AclRules {
 
     /// Whether some deny rule names a group.
     pub fn denies_some_group(&self) -> bool {
-        let groups = self.principals().filter(|principal| principal.starts_with(GROUP_PREFIX));
-        groups.flat_map(|group| self.for_principal(group)).any(|rule| rule.is_denied)
+        self.principals().any(|principal| self.denies_group(principal))
+    }
+
+    /// Whether `principal` is a group that a deny rule names.
+    pub fn denies_group(&self, principal: &str) -> bool {
+        principal.starts_with(GROUP_PREFIX)
+            && self.for_principal(principal).into_iter().any(|rule| rule.is_denied)
     }
 
     /// Whether some address exists from which `principal` may do `operation`.

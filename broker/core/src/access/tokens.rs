@@ -52,6 +52,8 @@ pub struct ExpectedClaims {
     pub name_claim: String,
     /// The claim that lists the user's groups, if they are to be read.
     pub groups_claim: Option<String>,
+    /// Whether a token without that claim is rejected. Otherwise its user has no groups.
+    pub requires_groups_claim: bool,
 }
 
 /// The user of a valid token.
@@ -286,8 +288,8 @@ impl<'a> Token<'a> {
         }
         self.check_audience(expected)?;
         let expires_at_ms = self.check_times(now_ms)?;
-        let groups =
-            expected.groups_claim.as_deref().map(|claim| self.groups(claim)).transpose()?;
+        let read = |claim| self.groups(claim, expected.requires_groups_claim);
+        let groups = expected.groups_claim.as_deref().map(read).transpose()?;
         Ok(Identity { user: self.user(&expected.name_claim)?, groups, expires_at_ms })
     }
 
@@ -341,12 +343,17 @@ impl<'a> Token<'a> {
     }
 
     /// Returns all of the user's groups, or fails: a partial list could evade a deny rule.
-    fn groups(&self, claim: &str) -> Result<UserGroups, TokenError> {
+    fn groups(&self, claim: &str, is_required: bool) -> Result<UserGroups, TokenError> {
         if self.is_stored_elsewhere(claim) {
             return Err(TokenError::GroupsOmitted(claim.to_owned()));
         }
         let names = match find_claim(&self.claims, claim) {
-            // Providers omit the claim for a user without groups.
+            None | Some(Value::Null) if is_required => {
+                let expected = "the user's groups (auth.oidc.require_groups_claim); request the \
+                                scope that adds them";
+                return Err(self.wrong_claim(claim, expected.to_owned()));
+            }
+            // Some providers omit the claim for a user without groups.
             None | Some(Value::Null) => Some(Vec::new()),
             Some(Value::String(name)) => Some(vec![name.as_str()]),
             Some(Value::Array(names)) => names.iter().map(Value::as_str).collect(),
@@ -393,6 +400,7 @@ mod tests {
             audience_claim: "aud".into(),
             name_claim: "sub".into(),
             groups_claim: None,
+            requires_groups_claim: false,
         }
     }
 

@@ -97,6 +97,7 @@ kinds! {
     UpgradeUnfinalized = "upgrade_unfinalized", Notice;
     InternalPlaintext = "internal_plaintext", Notice;
     UnmatchedPrincipals = "unmatched_principals", Notice;
+    GroupsClaimOptional = "groups_claim_optional", Notice;
     DeadLetterNotice = "dead_letter_notice", Notice;
     AuthorizationOff = "authorization_off", Notice;
 

@@ -59,6 +59,12 @@ impl Config {
                 "is only used to fetch keys: set auth.oidc.issuer and unset auth.oidc.jwks_file",
             );
         }
+        if self.oidc.require_groups_claim && self.oidc.groups_claim.is_none() {
+            return conflict(
+                "auth.oidc.groups_claim",
+                "is missing: auth.oidc.require_groups_claim has no effect without it",
+            );
+        }
         match (issuer, audience) {
             (Some(issuer), _) if !issuer.starts_with("https://") && jwks_file.is_none() => {
                 conflict(

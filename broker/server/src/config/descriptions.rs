@@ -150,6 +150,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
          set.",
     ),
     (
+        "auth.oidc.require_groups_claim",
+        "Rejects tokens without that claim. Otherwise a client may evade a group's deny rule by \
+         requesting fewer scopes.",
+    ),
+    (
         "auth.oidc.jwks_file",
         "A file with the provider's public keys (JWKS), used instead of fetching them.",
     ),

@@ -362,6 +362,7 @@ pub(super) const KEYS: &[Key] = &[
         },
         get: |config| config.oidc.groups_claim.clone().unwrap_or_default(),
     },
+    switch!("auth.oidc.require_groups_claim", oidc.require_groups_claim),
     file!("auth.oidc.jwks_file", auth.oidc.jwks_file, "a file with a JWKS document, or empty"),
     file!("auth.oidc.ca_file", auth.oidc.ca_file),
     file!("auth.oidc.token_file", oidc.token_file, "a file with a bearer token, or empty"),
@@ -545,6 +546,7 @@ pub(super) fn defaults() -> Config {
         oidc: OidcOptions {
             audience_claim: "aud".to_owned(),
             groups_claim: None,
+            require_groups_claim: false,
             token_file: None,
         },
         web: WebSection::default(),

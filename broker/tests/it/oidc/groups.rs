@@ -99,3 +99,27 @@ async fn deny_rule_for_a_group_ends_a_stream_and_the_audit_log_has_the_groups() 
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deny_rule_for_a_group_causes_warnings_unless_tokens_must_have_the_claim() {
+    let provider = Provider::start().await;
+    for is_required in [false, true] {
+        let secured = SecuredBroker::start_with(|config| {
+            provider.configure_groups(config);
+            config.oidc.require_groups_claim = is_required;
+        })
+        .await;
+        deny_guests(&secured).await;
+        let admin = secured.local.admin();
+        let warnings = admin.check_principals(&["Group:guests".to_owned()]).await.unwrap();
+        for texts in [warnings, admin.check_health(None).await.unwrap().notices] {
+            let warns =
+                texts.iter().any(|it| it.contains("evades the deny rules for Group:guests"));
+            assert_eq!(warns, !is_required, "{texts:?}");
+        }
+        let mut conn = KafkaConnection::connect_to(&secured.broker).await;
+        assert_eq!(conn.log_in_with_token(&provider.member_token("ada", &[])).await.0, 0);
+        let code = conn.log_in_with_token(&provider.token("ada")).await.0;
+        assert_eq!(code != 0, is_required, "a token without the claim");
+    }
+}

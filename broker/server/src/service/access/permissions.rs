@@ -38,7 +38,7 @@ impl AccessService {
         let formatted = rights::format_permission(right);
         if !is_withdrawn {
             node.edit_access(Edit::AddRules(rules)).await?;
-            self.log_unmatched(std::iter::once(grantee.as_str()));
+            self.log_ineffective(std::iter::once(grantee.as_str()));
             self.authorizer.audit_change(principal, grantee, format!("may {formatted}"));
             return Ok(());
         }
@@ -77,14 +77,14 @@ impl AccessService {
         if !rules.is_empty() {
             node.edit_access(Edit::AddRules(Rules { rules: rules.clone() })).await?;
         }
-        self.log_unmatched(rules.iter().map(|rule| rule.principal.as_str()));
+        self.log_ineffective(rules.iter().map(|rule| rule.principal.as_str()));
         self.audit_rules(principal, &rules, "given");
         Ok(())
     }
 
-    /// Warns of new rules without effect. Kafka's response has no field for a warning.
-    fn log_unmatched<'a>(&self, principals: impl Iterator<Item = &'a str>) {
-        for warning in self.authorizer.unmatched_warnings(principals) {
+    /// Warns of new rules that may have no effect. Kafka's response has no field for a warning.
+    fn log_ineffective<'a>(&self, principals: impl Iterator<Item = &'a str> + Clone) {
+        for warning in self.authorizer.rule_warnings(principals) {
             tracing::warn!("{warning}");
         }
     }

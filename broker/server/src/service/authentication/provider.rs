@@ -96,6 +96,7 @@ impl Provider {
             audience_claim: config.oidc.audience_claim.clone(),
             name_claim: name_claim.clone(),
             groups_claim: config.oidc.groups_claim.clone(),
+            requires_groups_claim: config.oidc.require_groups_claim,
         };
         Ok(Some(Self {
             expected,

@@ -1,5 +1,5 @@
-//! Decides whether rules for groups are in effect, and reports principals that match no client
-//! (ADR 122).
+//! Decides whether rules for groups are in effect, and reports rules that match no client, or that
+//! a client can evade (ADR 122).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,15 +62,48 @@ impl Authorizer {
                 by_reason.entry(why).or_default().insert(principal);
             }
         }
-        by_reason.iter().map(|(why, principals)| warning(principals, why)).collect()
+        let warning = |(why, principals): (&&str, _)| {
+            format!("the rules for {} match no client: {why}", names(principals))
+        };
+        by_reason.iter().map(warning).collect()
+    }
+
+    /// Returns a warning if some of `principals` are groups with deny rules, and tokens need not
+    /// list their groups.
+    pub(in crate::service) fn evasion_warning<'a>(
+        &self,
+        principals: impl Iterator<Item = &'a str>,
+    ) -> Option<String> {
+        let oidc = &self.config.oidc;
+        let claim = oidc.groups_claim.as_ref().filter(|_| !oidc.require_groups_claim)?;
+        let view = self.node.shared_view();
+        let denied =
+            BTreeSet::from_iter(principals.filter(|name| view.access.acls.denies_group(name)));
+        (!denied.is_empty()).then(|| {
+            format!(
+                "a token without the claim '{claim}' evades the deny rules for {}: set \
+                 auth.oidc.require_groups_claim",
+                names(&denied)
+            )
+        })
+    }
+
+    /// Returns all warnings about the rules of `principals`.
+    pub(in crate::service) fn rule_warnings<'a>(
+        &self,
+        principals: impl Iterator<Item = &'a str> + Clone,
+    ) -> Vec<String> {
+        let mut warnings = self.unmatched_warnings(principals.clone());
+        warnings.extend(self.evasion_warning(principals));
+        warnings
     }
 }
 
-fn warning(principals: &BTreeSet<&str>, why: &str) -> String {
+fn names(principals: &BTreeSet<&str>) -> String {
     let named = principals.iter().take(PRINCIPALS_NAMED_MAX);
     let mut names: Vec<String> = named.map(|principal| excerpt(principal)).collect();
     if principals.len() > names.len() {
         names.push(format!("and {} more", principals.len() - names.len()));
     }
-    format!("the rules for {} match no client: {why}", names.join(", "))
+    names.join(", ")
 }

@@ -79,7 +79,7 @@ pub(super) fn check_unambiguous(text: &str) -> Result<(), BrokerError> {
     let [_, _, _, "?", _, weekday] = text.split(' ').collect::<Vec<_>>()[..] else {
         return Ok(());
     };
-    let why = "Sunday is 1 in Quartz, but 0 in crontab and Spring; write the weekdays as names";
+    let why = "Quartz and Spring count weekdays from different days; write them as names";
     match name_quartz_weekdays(weekday) {
         Some(named) if named != weekday => {
             Err(error(text, &format!("{why}, which for Quartz is '{}'", named.escape_debug())))
@@ -96,6 +96,9 @@ fn name_quartz_weekdays(field: &str) -> Option<String> {
             return Some("SAT".to_owned());
         }
         let (days, suffix) = item.split_at(item.find(['/', '#', 'L', 'l']).unwrap_or(item.len()));
+        // Spring would start these steps on Monday.
+        let days =
+            if days == "*" && suffix.starts_with('/') && suffix != "/1" { "SUN-SAT" } else { days };
         let name = |day| match str::parse::<usize>(day) {
             Ok(number) => WEEKDAYS.get(number.checked_sub(1)?).copied(),
             Err(_) => Some(day),
@@ -156,6 +159,7 @@ mod tests {
             ("15 10 ? * 2-6 *", "15 10 ? * MON-FRI"),
             ("0 15 10 ? * 6L,1#3,2/2 *", "0 15 10 ? * FRIL,SUN#3,MON-SAT/2"),
             ("0 0 ? * 6-2 *", "0 0 ? * FRI,SAT,SUN,MON"),
+            ("0 0 9 ? * */2 *", "0 0 9 ? * SUN-SAT/2"),
             ("0 0 ? * L *", "0 0 ? * SAT"),
             ("0 22-2,12 * nov-feb FRI-MON", "0 22-23,0-2,12 * NOV,DEC,JAN,FEB FRI,SAT,SUN,MON"),
             ("50-10/10 0 0 28-3 * *", "50,0,10 0 0 28-31,1-3 * *"),
@@ -190,6 +194,7 @@ mod tests {
             ("0 15 10 ? * 2-6", "for Quartz is 'MON-FRI'"),
             ("0 15 10 ? * 6#3", "for Quartz is 'FRI#3'"),
             ("0 15 10 ? * 6-2", "for Quartz is 'FRI-MON'"),
+            ("0 0 9 ? * */2", "for Quartz is 'SUN-SAT/2'"),
             ("0 12 * * ? 2030", "the year must be *"),
             ("0 12 ? * 0 *", "1 (SUN) to 7 (SAT)"),
             ("0 0 0 L-3 * ?", "(L-N) is not supported"),

@@ -34,7 +34,7 @@ use crate::tiering::{TieringOptions, Timing};
 use crate::time::ClusterClock;
 use crate::traces::Traces;
 use crate::web::{self, Site};
-use crate::{http, kafka};
+use crate::{data_directory, http, kafka};
 
 /// The first readiness polling interval. It backs off, because a check is costly with many
 /// partitions.
@@ -160,6 +160,7 @@ impl Broker {
         config
             .validate()
             .map_err(|error| StartError::Config { key: "configuration", why: error.to_string() })?;
+        data_directory::check_not_nested(&*options.disk, &config.node.data_dir)?;
         let tls = load_certificates(&mut config)?;
         let provider = Provider::open(&config)?;
         let tiering = open_store(&config, options.seed)?;

@@ -4,6 +4,7 @@
 
 mod broker;
 pub mod config;
+mod data_directory;
 mod http;
 mod kafka;
 mod net;

@@ -134,7 +134,7 @@ pub(crate) async fn run_user(session: &Session, subcommand: User) -> Result<(), 
         User::May { name, right } => {
             let right = parse_right(&right)?;
             session.with_timeout("granting a permission", admin.grant(&name, &right)).await?;
-            acl::warn_if_unmatched(session, &admin, [grantee(&name)]).await;
+            acl::warn_of_ineffective_rules(session, &admin, [grantee(&name)]).await;
             output::data(session.format(), &json!({"name": name, "granted": right.to_string()}))
         }
         User::MayNot { name, right } => {

@@ -17,7 +17,12 @@ pub(crate) async fn run(session: &Session, subcommand: Acl) -> Result<(), Failur
             let acls = rules.to_acls();
             let created = async { admin.create_acls(&acls).await.map_err(acl::failure) };
             session.with_timeout("adding rules", created).await?;
-            warn_if_unmatched(session, &admin, acls.iter().map(|acl| acl.principal.clone())).await;
+            warn_of_ineffective_rules(
+                session,
+                &admin,
+                acls.iter().map(|acl| acl.principal.clone()),
+            )
+            .await;
             show(session, acls)
         }
         Acl::List { principal, resource } => {
@@ -27,7 +32,12 @@ pub(crate) async fn run(session: &Session, subcommand: Acl) -> Result<(), Failur
                 principal.as_ref().is_none_or(|principal| *principal == acl.principal)
                     && resource.is_none_or(|resource| resource == (acl.resource_type, &acl.name))
             });
-            warn_if_unmatched(session, &admin, acls.iter().map(|acl| acl.principal.clone())).await;
+            warn_of_ineffective_rules(
+                session,
+                &admin,
+                acls.iter().map(|acl| acl.principal.clone()),
+            )
+            .await;
             show(session, acls)
         }
         Acl::Remove { rules } => {
@@ -45,8 +55,8 @@ pub(crate) async fn run(session: &Session, subcommand: Acl) -> Result<(), Failur
     }
 }
 
-/// Warns of the principals whose rules match no client.
-pub(super) async fn warn_if_unmatched(
+/// Warns of the principals whose rules match no client, or can be evaded.
+pub(super) async fn warn_of_ineffective_rules(
     session: &Session,
     admin: &Admin,
     principals: impl IntoIterator<Item = String>,
@@ -166,7 +176,7 @@ pub(super) async fn explain(
     let names = groups.iter().map(|name| name.strip_prefix(acl::GROUP_PREFIX).unwrap_or(name));
     check.groups = names.map(str::to_owned).collect();
     let principals = check.groups.iter().map(|name| [acl::GROUP_PREFIX, name].concat());
-    warn_if_unmatched(session, admin, principals.chain([check.principal.clone()])).await;
+    warn_of_ineffective_rules(session, admin, principals.chain([check.principal.clone()])).await;
     let checks = [check];
     let checked = async { admin.check_acls(&checks).await.map_err(acl::failure) };
     let decision = session.with_timeout("evaluating the rules", checked).await?.remove(0);

@@ -57,9 +57,9 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
         .for_each(losses::warn);
     let in_rules = manifest.acls.iter().map(|entry| entry.0.principal.clone());
     let principals = in_rules.chain(manifest.users.keys().map(|name| acl::grantee(name)));
-    super::acl::warn_if_unmatched(session, &client.admin(), principals).await;
     let format = session.format();
     if is_dry_run {
+        super::acl::warn_of_ineffective_rules(session, &client.admin(), principals).await;
         let pending = steps.iter().filter(|step| is_pending(step)).count();
         output::show(format, &steps, |steps| {
             let width = width(steps);
@@ -103,6 +103,7 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
             output::print(&batch.iter().map(|step| step.lines(width, "")).collect::<String>())?;
         }
     }
+    super::acl::warn_of_ineffective_rules(session, &client.admin(), principals).await;
     match format {
         Format::Table => Ok(()),
         _ => output::show(format, &applied, |_| String::new()),

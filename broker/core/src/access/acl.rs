@@ -172,7 +172,7 @@ impl AclRules {
     /// Whether `principal` is a group that a deny rule names.
     pub fn denies_group(&self, principal: &str) -> bool {
         principal.starts_with(GROUP_PREFIX)
-            && self.for_principal(principal).into_iter().any(|rule| rule.is_denied)
+            && self.for_principal(principal).iter().any(|rule| rule.is_denied)
     }
 
     /// Whether some address exists from which `principal` may do `operation`.

@@ -119,7 +119,7 @@ async fn deny_rule_for_a_group_causes_warnings_unless_tokens_must_have_the_claim
         }
         let mut conn = KafkaConnection::connect_to(&secured.broker).await;
         assert_eq!(conn.log_in_with_token(&provider.member_token("ada", &[])).await.0, 0);
-        let code = conn.log_in_with_token(&provider.token("ada")).await.0;
+        let code = conn.log_in_with_token(&provider.token("ada", 60)).await.0;
         assert_eq!(code != 0, is_required, "a token without the claim");
     }
 }

@@ -530,6 +530,12 @@ impl SendError {
         }
     }
 
+    /// If the broker has rejected a batch because of one event, returns that event's
+    /// [`Ticket::index_in_batch`](crate::Ticket::index_in_batch). Brokers before 0.6.0 do not report it.
+    pub fn rejected_index(&self) -> Option<u32> {
+        self.refusal()?.metadata.get("record_index")?.parse().ok()
+    }
+
     /// Converts a rejection for a failed condition to its own variant.
     pub(crate) fn into_condition_error(self) -> Self {
         let Self::Refused { refusal, may_have_been_written } = &self else { return self };

@@ -109,9 +109,9 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
     let done = publisher.run(records).await;
     publisher.report.finish();
     done?;
-    match publisher.failure() {
+    match publisher.resumable_failure() {
         None => Ok(producer.close().await?),
-        Some(failed) => Err(failed.diagnose(&client).await),
+        Some(failed) => Err(diagnose(&client, failed).await),
     }
 }
 
@@ -125,19 +125,24 @@ fn stall_timeout(session: &Session) -> Duration {
 struct FailedRecord {
     position: InputPosition,
     error: Failure,
-    /// Whether the record timed out without any response.
-    is_stall: bool,
 }
 
-impl FailedRecord {
-    /// Returns the error, with the cluster's problems if the record timed out.
-    async fn diagnose(self, client: &Client) -> Failure {
-        let Self { error, is_stall, .. } = self;
-        let is_late = is_stall
-            || error.has_reason(reason::TIMEOUT)
-            || error.has_reason(reason::OUTCOME_UNKNOWN);
-        if is_late { diagnosis::diagnose(client, error).await } else { error }
-    }
+/// Adds the cluster's problems to a failure that an outage may have caused.
+async fn diagnose(client: &Client, failure: Failure) -> Failure {
+    if failure.suggests_outage() { diagnosis::diagnose(client, failure).await } else { failure }
+}
+
+/// Returns the failure of the record at `position`, for which the broker has rejected its batch.
+fn rejection_of(position: InputPosition, error: SendError) -> Failure {
+    let index = error.rejected_index().unwrap_or_default();
+    let failure = Failure::from(error);
+    // The user knows lines, not batches.
+    let message = failure.message().replacen(
+        &format!("record batch refused: record {index} "),
+        "the event ",
+        1,
+    );
+    failure.with_message(message).context(&position.to_string())
 }
 
 /// Where the records go.
@@ -186,6 +191,8 @@ struct Publisher<'a> {
     /// The records that are neither acknowledged nor rejected, oldest first.
     pending: VecDeque<InputPosition>,
     failed: Option<FailedRecord>,
+    /// The first record that has caused the rejection of a batch that starts before it.
+    rejected: Option<Failure>,
     /// The number of records after the failed one that were written anyway.
     written_after_failure: u64,
 }
@@ -198,6 +205,7 @@ impl<'a> Publisher<'a> {
             stall_timeout: stall_timeout(session),
             pending: VecDeque::new(),
             failed: None,
+            rejected: None,
             written_after_failure: 0,
         }
     }
@@ -206,7 +214,7 @@ impl<'a> Publisher<'a> {
         let sink = self.sink;
         // The current `send` call, which blocks while too much data is in flight.
         let mut sending = pin!(Fuse::terminated());
-        let mut tickets = FuturesOrdered::<Ticket>::new();
+        let mut tickets = FuturesOrdered::new();
         let mut stalled = pin!(tokio::time::sleep(self.stall_timeout));
         let mut at_end = false;
         loop {
@@ -218,12 +226,15 @@ impl<'a> Publisher<'a> {
                 && tickets.len() < if is_first { 1 } else { UNACKNOWLEDGED_MAX };
             tokio::select! {
                 biased;
-                Some(outcome) = tickets.next(), if !tickets.is_empty() => {
+                Some((index, outcome)) = tickets.next(), if !tickets.is_empty() => {
                     stalled.as_mut().reset(self.next_stall());
-                    self.handle_result(outcome)?;
+                    self.handle_result(index, outcome)?;
                 }
                 admitted = &mut sending, if !sending.is_terminated() => match admitted {
-                    Ok(ticket) => tickets.push_back(ticket),
+                    Ok(ticket) => {
+                        let index = Ticket::index_in_batch(&ticket);
+                        tickets.push_back(ticket.map(move |outcome| (index, outcome)));
+                    }
                     Err(error) => {
                         let position = self.pending.pop_back().expect("its record is pending");
                         self.fail(position, Failure::context(error, &position.to_string()));
@@ -256,13 +267,27 @@ impl<'a> Publisher<'a> {
         Instant::from_std(env::now()) + self.stall_timeout
     }
 
-    /// Handles the acknowledgement or error for the oldest pending record.
-    fn handle_result(&mut self, outcome: Result<Ack, SendError>) -> Result<(), Failure> {
+    /// Handles the acknowledgement or error for the oldest pending record, which is at `index` in its
+    /// batch.
+    fn handle_result(
+        &mut self,
+        index: u32,
+        outcome: Result<Ack, SendError>,
+    ) -> Result<(), Failure> {
         let position = self.pending.pop_front().expect("each ticket has a pending record");
         match outcome {
             Ok(ack) => {
                 self.written_after_failure += u64::from(self.has_failed_before(position));
                 self.report.acknowledged(&ack)
+            }
+            Err(error) if error.rejected_index() == Some(index) => {
+                let failure = rejection_of(position, error);
+                if index == 0 {
+                    self.fail(position, failure);
+                } else {
+                    self.rejected.get_or_insert(failure);
+                }
+                Ok(())
             }
             Err(error) => {
                 // The broker rejects a whole batch. Only the first record is certainly alone in one.
@@ -281,7 +306,7 @@ impl<'a> Publisher<'a> {
     /// Keeps a record's failure, unless an earlier record has failed.
     fn fail(&mut self, position: InputPosition, error: Failure) {
         if !self.has_failed_before(position) {
-            self.failed = Some(FailedRecord { position, error, is_stall: false });
+            self.failed = Some(FailedRecord { position, error });
         }
     }
 
@@ -295,12 +320,24 @@ impl<'a> Publisher<'a> {
         let message = format!("{position}: not acknowledged in time{outcome}");
         let error = Failure::new(Exit::TimedOut, message)
             .hint("check 'broker-cli cluster health', or try a longer --timeout");
-        self.failed = Some(FailedRecord { position, error, is_stall: true });
+        self.failed = Some(FailedRecord { position, error });
+    }
+
+    /// Takes the first failure. If that is a rejected batch, its error names the record at fault.
+    fn take_failure(&mut self) -> Option<FailedRecord> {
+        let FailedRecord { position, error } = self.failed.take()?;
+        let error = match self.rejected.take().filter(|_| error.has_reason(reason::INVALID_BATCH)) {
+            Some(rejected) => {
+                rejected.hint(format!("it was sent together with events from {position} on"))
+            }
+            None => error,
+        };
+        Some(FailedRecord { position, error })
     }
 
     /// Takes the first failure, adding a hint on how to resume.
-    fn failure(&mut self) -> Option<FailedRecord> {
-        let FailedRecord { position, error, is_stall } = self.failed.take()?;
+    fn resumable_failure(&mut self) -> Option<Failure> {
+        let FailedRecord { position, error } = self.take_failure()?;
         let error = match (self.written_after_failure, position.index) {
             (0, 0) => error,
             (0, _) => error.and_hint(position.resume_hint("written")),
@@ -309,7 +346,7 @@ impl<'a> Publisher<'a> {
                 self.report.topic
             )),
         };
-        Some(FailedRecord { position, error, is_stall })
+        Some(error)
     }
 }
 

@@ -195,15 +195,15 @@ fn event_without_a_key_stops_an_import_into_a_compacted_topic_at_its_line() {
 }
 
 #[test]
-fn rejected_batch_is_not_blamed_on_its_first_line() {
+fn rejected_event_is_named_by_its_line_in_every_mode() {
     let cluster = &start();
     run(cluster, "topic alter copy -c message.timestamp.before.max.ms=1h");
-    let input = "{\"value\": 1}\n{\"value\": 2, \"timestamp_ms\": 5}";
-    assert_exit(
-        &produce(cluster, "copy --input json", input),
-        1,
-        "the batch that starts at line 2",
-    );
+    let mut lines = vec![r#"{"value": 1}"#; 40];
+    lines[29] = r#"{"value": 2, "timestamp_ms": 5}"#;
+    for mode in ["-p 0", "-p 0 --transaction t", "-p 0 --idempotency-key k", "--delay 1h"] {
+        let output = produce(cluster, &format!("copy --input json {mode}"), &lines.join("\n"));
+        assert_exit(&output, 1, "line 30: ");
+    }
 }
 
 #[test]

@@ -133,6 +133,11 @@ impl Ticket {
         Arc::ptr_eq(&self.completion, &other.completion)
     }
 
+    /// Returns the event's position in its batch, from 0.
+    pub fn index_in_batch(&self) -> u32 {
+        self.index
+    }
+
     /// Returns the outcome without waiting, if it is known.
     #[inline]
     pub fn try_result(&self) -> Option<Result<Ack, SendError>> {

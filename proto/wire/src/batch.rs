@@ -320,6 +320,18 @@ pub enum BatchError {
 }
 
 impl BatchError {
+    /// Returns the position in the batch of the record that is at fault, if a single one is.
+    pub fn record_index(&self) -> Option<u32> {
+        match self {
+            Self::InvalidRecord { index, .. }
+            | Self::TimestampNotAllowed { index, .. }
+            | Self::SchemaNotAllowed { index, .. }
+            | Self::RecordTooLarge { index, .. }
+            | Self::TooManyHeaders { index, .. } => Some(*index),
+            _ => None,
+        }
+    }
+
     /// Whether the error is an exceeded limit rather than malformed input, so that smaller records
     /// or batches may be accepted.
     pub fn is_over_limit(&self) -> bool {

@@ -141,11 +141,18 @@ pub(super) fn detail(
     error: &BrokerError,
     address_of: &dyn Fn(NodeId) -> Option<String>,
 ) -> v1::ErrorDetail {
+    let mut metadata = error_details(error, address_of);
+    // Only a stream's client builds its own batches, and so knows which record this is.
+    if let BrokerError::InvalidBatch(error) = error {
+        metadata.extend(
+            error.record_index().map(|index| ("record_index".to_owned(), index.to_string())),
+        );
+    }
     v1::ErrorDetail {
         code: code(error.reason()).into(),
         reason: error.reason().to_owned(),
         message: error.to_string(),
-        metadata: error_details(error, address_of),
+        metadata,
         retriable: is_transient_error(error),
         may_have_been_written: error.may_have_been_written(),
     }

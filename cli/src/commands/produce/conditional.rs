@@ -4,7 +4,7 @@ use futures::StreamExt;
 use highwater_client::{Client, LARGE_BATCH_BYTES_MAX, Record, SendError, reason};
 
 use super::records::{InputPosition, Records};
-use super::{FailedRecord, Report, stall_timeout};
+use super::{Report, diagnose, rejection_of, stall_timeout};
 use crate::args::Produce;
 use crate::commands::Session;
 use crate::failure::Failure;
@@ -40,7 +40,8 @@ pub(super) async fn run(
         builder = builder.partition(partition);
     }
     let producer = builder.build();
-    let records = read_all(records).await.map_err(|it| it.and_hint(NOTHING_PUBLISHED))?;
+    let (positions, records) =
+        read_all(records).await.map_err(|it| it.and_hint(NOTHING_PUBLISHED))?;
     if records.is_empty() {
         return Err(Failure::usage("the input has no events, so the condition cannot be checked"));
     }
@@ -56,11 +57,7 @@ pub(super) async fn run(
     }
     let acks = match batch.send_together(records).await {
         Ok(acks) => acks,
-        Err(error) => {
-            let position = InputPosition::default();
-            let failed = FailedRecord { position, error: rejected(error), is_stall: false };
-            return Err(failed.diagnose(client).await);
-        }
+        Err(error) => return Err(diagnose(client, rejected(error, &positions)).await),
     };
     let mut report = Report::new(topic, session.format());
     acks.iter().try_for_each(|ack| report.acknowledged(ack))?;
@@ -74,22 +71,26 @@ pub(super) async fn run(
 }
 
 /// Reads the input, but no more than the largest batch of any topic can hold.
-async fn read_all(mut input: Records<'_>) -> Result<Vec<Record>, Failure> {
-    let (mut records, mut bytes) = (Vec::new(), 0);
-    while let Some((_, record)) = input.next().await {
+async fn read_all(mut input: Records<'_>) -> Result<(Vec<InputPosition>, Vec<Record>), Failure> {
+    let (mut positions, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
+    while let Some((position, record)) = input.next().await {
         let record = record?;
         bytes += record.payload_bytes() + RECORD_OVERHEAD_BYTES_MIN;
         if bytes > LARGE_BATCH_BYTES_MAX {
             let message = format!("the input is too large for one batch ({})", reason::TOO_LARGE);
             return Err(Failure::error(message).hint("split it, or use --transaction"));
         }
+        positions.push(position);
         records.push(record);
     }
-    Ok(records)
+    Ok((positions, records))
 }
 
 /// Adds the hints for a batch that was not acknowledged.
-fn rejected(error: SendError) -> Failure {
+fn rejected(error: SendError, positions: &[InputPosition]) -> Failure {
+    if let Some(position) = error.rejected_index().and_then(|index| positions.get(index as usize)) {
+        return rejection_of(*position, error).and_hint(NOTHING_PUBLISHED);
+    }
     if error.may_have_been_written() {
         return Failure::from(error)
             .hint("all events were published or none: check with 'broker-cli consume TOPIC'");

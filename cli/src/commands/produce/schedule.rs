@@ -5,7 +5,9 @@ use std::io::{self, Write};
 use std::time::UNIX_EPOCH;
 
 use futures::StreamExt;
-use highwater_client::{Client, NewSchedule, Producer, PublishTime, Record, Recurrence, Schedule};
+use highwater_client::{
+    Client, NewSchedule, Producer, PublishTime, Record, Recurrence, Schedule, reason,
+};
 
 use super::records::{InputPosition, Records};
 use super::{LINGER, stall_timeout};
@@ -22,6 +24,9 @@ const REQUEST_BYTES: usize = 256 << 10;
 /// Records whose IDs extend the same generated ID stay in order, but share one coordinator and its
 /// limit. After this many, the next record gets a new ID.
 const SERIES_RECORDS_MAX: u64 = 100_000;
+/// The errors that a single record can cause.
+const RECORD_REASONS: [&str; 4] =
+    [reason::INVALID_BATCH, reason::INVALID_ARGUMENT, reason::TOO_LARGE, reason::UNKNOWN_PARTITION];
 /// A time this recent is taken to mean "now".
 const PAST_TOLERANCE_MS: i64 = 5_000;
 
@@ -108,7 +113,7 @@ impl Scheduler {
     /// Sends one request at a time, so that all lines before a failure are scheduled.
     async fn run(&mut self, mut input: Records<'_>) -> Result<(), Failure> {
         while let Some((position, first)) = next(&mut input).await? {
-            let (mut bytes, mut records) = (first.payload_bytes(), vec![first]);
+            let (mut bytes, mut records) = (first.payload_bytes(), vec![(position, first)]);
             // Set if the input has ended or is invalid.
             let mut end = None;
             while self.first_id.is_some()
@@ -117,20 +122,15 @@ impl Scheduler {
                 && end.is_none()
             {
                 match tokio::time::timeout(LINGER, next(&mut input)).await {
-                    Ok(Ok(Some((_, record)))) => {
+                    Ok(Ok(Some((position, record)))) => {
                         bytes += record.payload_bytes();
-                        records.push(record);
+                        records.push((position, record));
                     }
                     Ok(ended) => end = Some(ended.map(drop)),
                     Err(_elapsed) => break,
                 }
             }
-            let resume = position.resume_hint("scheduled") + ", without the same --id";
-            let stored = self.send(records).await.map_err(|failure| match position.index {
-                0 => failure,
-                _ => failure.context(&format!("from {position}")).and_hint(resume),
-            })?;
-            print(self.format, &stored)?;
+            self.send_until_rejected(&records).await?;
             if let Some(end) = end {
                 return end;
             }
@@ -138,9 +138,42 @@ impl Scheduler {
         Ok(())
     }
 
-    async fn send(&mut self, records: Vec<Record>) -> Result<Vec<Schedule>, Failure> {
-        let schedules = records.into_iter().zip(self.in_series + 1..).map(|(record, number)| {
-            let new = NewSchedule::new(self.time, record);
+    /// One invalid record fails its whole request, so this halves such a request until it finds it.
+    async fn send_until_rejected(
+        &mut self,
+        mut records: &[(InputPosition, Record)],
+    ) -> Result<(), Failure> {
+        let mut count = records.len();
+        while let Some((position, _)) = records.first() {
+            count = count.min(records.len());
+            let failure = match self.send(&records[..count]).await {
+                Ok(stored) => {
+                    print(self.format, &stored)?;
+                    records = &records[count..];
+                    continue;
+                }
+                Err(failure) => failure,
+            };
+            if count > 1 && RECORD_REASONS.iter().any(|reason| failure.has_reason(reason)) {
+                count /= 2;
+                continue;
+            }
+            let from = if count > 1 { "from " } else { "" };
+            let resume = position.resume_hint("scheduled") + ", without the same --id";
+            return Err(match position.index {
+                0 => failure,
+                _ => failure.context(&format!("{from}{position}")).and_hint(resume),
+            });
+        }
+        Ok(())
+    }
+
+    async fn send(
+        &mut self,
+        records: &[(InputPosition, Record)],
+    ) -> Result<Vec<Schedule>, Failure> {
+        let schedules = records.iter().zip(self.in_series + 1..).map(|((_, record), number)| {
+            let new = NewSchedule::new(self.time, record.clone());
             match &self.first_id {
                 Some(id) if number == 1 => new.id(id),
                 Some(id) => new.id(format!("{id}~{number}")),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use highwater_client::{Client, TransactionError, reason};
 
 use super::records::Records;
-use super::{DELIVERY_TIMEOUT_MIN, LINGER, Publisher, Sink};
+use super::{DELIVERY_TIMEOUT_MIN, LINGER, Publisher, Sink, diagnose};
 use crate::args::Produce;
 use crate::commands::Session;
 use crate::failure::Failure;
@@ -40,8 +40,8 @@ pub(super) async fn run(
     let mut publisher = Publisher::new(session, produce, sink);
     let publishing = async {
         publisher.run(records).await?;
-        if let Some(failed) = publisher.failed.take() {
-            return Err(failed.diagnose(client).await);
+        if let Some(failed) = publisher.take_failure() {
+            return Err(diagnose(client, failed.error).await);
         }
         tokio::time::sleep(SIGNAL_GRACE).await;
         Ok(())

@@ -19,6 +19,8 @@ pub(crate) enum Input {
     /// A table. Each row below its header becomes a JSON object.
     #[value(alias = "tsv")]
     Csv,
+    /// All of the input is one value, such as an indented document or an image.
+    Whole,
 }
 
 /// The JSON type of a CSV column's cells.
@@ -42,27 +44,27 @@ pub(crate) enum DecimalSeparator {
 /// The options of `--input csv`.
 #[derive(Debug, Default, PartialEq, Args)]
 pub(crate) struct CsvArgs {
-    /// With csv: the column that holds each event's key.
+    /// The column that holds each event's key.
     #[arg(long, value_name = "NAME")]
     pub(crate) key_column: Option<String>,
-    /// With csv: the character between cells, or tab. Default: a comma, semicolon, tab or |,
+    /// The character between cells, or tab. Default: a comma, semicolon, tab or |,
     /// detected from the first rows.
     #[arg(long, alias = "delimiter", value_name = "CHARACTER", value_parser = parse_separator)]
     pub(crate) separator: Option<u8>,
-    /// With csv: publish a column as string, number, boolean or json; may be repeated. Default: its
+    /// Publish a column as string, number, boolean or json; may be repeated. Default: its
     /// type in --value-schema, or else string.
     #[arg(long = "column-type", value_name = "NAME=TYPE", value_parser = parse_column_type)]
     pub(crate) column_types: Vec<(String, ColumnType)>,
-    /// With csv: the first row is data. The columns are column1, column2 and so on.
+    /// The first row is data. The columns are column1, column2 and so on.
     #[arg(long, conflicts_with = "has_header")]
     pub(crate) no_header: bool,
-    /// With csv: the names of the columns. The first row is then data, unless --has-header is given.
+    /// The names of the columns. The first row is then data, unless --has-header is given.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub(crate) columns: Vec<String>,
-    /// With csv: the first row is a header, even if it looks like data.
+    /// The first row is a header, even if it looks like data.
     #[arg(long)]
     pub(crate) has_header: bool,
-    /// With csv: point for numbers like 1234.5, or comma for 1.234,5. Default: detected from the
+    /// Use point for numbers like 1234.5, or comma for 1.234,5. Default: detected from the
     /// first rows.
     #[arg(long, value_name = "NAME", value_enum)]
     pub(crate) decimal_separator: Option<DecimalSeparator>,
@@ -89,9 +91,8 @@ pub(crate) struct Produce {
     /// topic.
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t)]
     pub(crate) input: Input,
-    #[command(flatten)]
-    pub(crate) csv: CsvArgs,
-    /// Check all of the input, and print its first events instead of publishing them.
+    /// Print the first events instead of publishing. Checks the format, key, size and partition of
+    /// every event, but not permissions, conditions, times or the topic's schema validation.
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Partition for every event. Default: chosen by key.
@@ -110,11 +111,13 @@ pub(crate) struct Produce {
     /// How long the transaction may stay open, from its first event. Default: 60s.
     #[arg(long, value_name = "TIME", requires = "transaction", value_parser = transaction::parse_timeout)]
     pub(crate) transaction_timeout: Option<Duration>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "With --input csv")]
+    pub(crate) csv: CsvArgs,
+    #[command(flatten, next_help_heading = "Schemas")]
     pub(crate) encoding: schema::EncodingArgs,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Conditions")]
     pub(crate) condition: condition::ConditionArgs,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Schedules")]
     pub(crate) schedule: ScheduleArgs,
 }
 

@@ -12,6 +12,7 @@ mod preview;
 mod records;
 mod schedule;
 mod transaction;
+mod whole;
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
@@ -29,7 +30,6 @@ use tokio::time::Instant;
 
 use super::{Session, diagnosis};
 use crate::args::Produce;
-use crate::backup::manifest::is_compacted;
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{Format, notice, quiet_on_broken_pipe};
@@ -74,7 +74,7 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
         .await?;
     let encoders =
         session.with_timeout("looking up the schema", Encoders::fetch(&client, &produce)).await?;
-    let records = records::read(&produce, encoders, is_compacted(&topic.config));
+    let records = records::read(&produce, encoders, &topic);
     if produce.dry_run {
         return preview::run(session, &produce.topic, records).await;
     }

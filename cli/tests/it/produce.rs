@@ -150,3 +150,29 @@ fn copy_that_would_differ_from_its_source_causes_a_warning() {
         assert_eq!(warnings("json", [("a", 2, 9), second]), "");
     }
 }
+
+#[test]
+fn dry_run_rejects_what_the_producer_would() {
+    let cluster = Cluster::start();
+    cluster.run_ok(&["topic", "create", "orders", "-c", "max.message.bytes=2000"]);
+    let input = format!("small\n{}\n", "x".repeat(2_001));
+    for (partition, expected) in [("0", "line 2: the record's 2001 bytes"), ("1", "no partition 1")]
+    {
+        let output =
+            cluster.produce(&["produce", "orders", "--dry-run", "-p", partition], input.as_bytes());
+        assert!(!output.status.success() && stderr(&output).contains(expected), "{output:?}");
+    }
+}
+
+#[test]
+fn whole_input_is_one_event_and_indented_json_suggests_it() {
+    let cluster = Cluster::start();
+    cluster.run_ok(&["topic", "create", "orders"]);
+    let document = "{\r\n  \"id\": 1\r\n}\r\n";
+    let lines = cluster.produce(&["produce", "orders", "--dry-run"], document.as_bytes());
+    assert!(stderr(&lines).contains("--input whole"), "{lines:?}");
+    let whole =
+        cluster.produce(&["produce", "orders", "--input", "whole", "-k", "a"], document.as_bytes());
+    assert!(whole.status.success(), "{whole:?}");
+    assert_eq!(cluster.run_ok(&["consume", "orders", "-f", "%k=%v"]), format!("a={document}"));
+}

@@ -115,7 +115,10 @@ fn dry_run_checks_all_input_and_publishes_nothing() {
     ] {
         let input = format!("{head}{}", row.repeat(200));
         let shown = preview(&format!("{options} -o json"), &input);
-        assert!(stderr(&shown).ends_with("would publish 200 events to rows\n"), "{shown:?}");
+        assert!(
+            stderr(&shown).ends_with("checked 200 events for rows; nothing was published\n"),
+            "{shown:?}"
+        );
         let events: Vec<serde_json::Value> = serde_json::from_str(&stdout(&shown)).unwrap();
         assert_eq!((events.len(), &events[4]["key"]), (5, &"a".into()));
         assert_exit(&preview(options, &(input + invalid)), 2, "line 20");

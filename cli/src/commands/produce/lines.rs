@@ -90,6 +90,11 @@ impl Reader for LineReader {
                     "warning: line 1 is an exported event, but is published as a value; to copy events, use --input json",
                 );
             }
+            if number == 1 && matches!(line.trim_ascii(), b"{" | b"[") {
+                notice(
+                    "warning: the input looks like indented JSON, but each line becomes an event; --input whole publishes it as one",
+                );
+            }
             if !self.skips_blank_lines || !line.trim_ascii().is_empty() {
                 self.non_utf8_lines += u64::from(std::str::from_utf8(&line).is_err());
                 let record = self.record(line.into()).inspect_err(|_| self.warn_about_input())?;

@@ -2,15 +2,47 @@
 
 use bytes::Bytes;
 use futures::StreamExt;
-use highwater_client::Record;
+use highwater_client::{Record, SendError, TopicDescription};
 
-use super::records::Records;
+use super::records::{InputPosition, Records};
 use crate::commands::Session;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::{self, count, notice, table};
 use crate::views::InputRecordView;
 
 const SHOWN_EVENTS_MAX: usize = 5;
+
+/// The limits that the producer would check. Only the broker knows the others.
+#[derive(Clone, Copy)]
+pub(super) struct TopicLimits {
+    partitions: usize,
+    default_partition: Option<u32>,
+    record_bytes_max: usize,
+}
+
+impl TopicLimits {
+    pub(super) fn new(topic: &TopicDescription, default_partition: Option<u32>) -> Self {
+        let bytes_max = topic.config.get("max.message.bytes").and_then(|text| text.parse().ok());
+        let (partitions, record_bytes_max) =
+            (topic.partitions.len(), bytes_max.unwrap_or(usize::MAX));
+        Self { partitions, default_partition, record_bytes_max }
+    }
+
+    pub(super) fn check(self, position: InputPosition, record: &Record) -> Result<(), Failure> {
+        let Self { partitions, default_partition, record_bytes_max: bytes_max } = self;
+        let (partition, bytes) = (record.partition.or(default_partition), record.payload_bytes());
+        let failure = match partition {
+            Some(partition) if partition as usize >= partitions => {
+                let message =
+                    format!("the topic has no partition {partition}: it has {partitions}");
+                Failure::new(Exit::NotFound, message)
+            }
+            _ if bytes > bytes_max => SendError::TooLarge { bytes, bytes_max }.into(),
+            _ => return Ok(()),
+        };
+        Err(failure.context(&position.to_string()))
+    }
+}
 
 pub(super) async fn run(
     session: &Session,
@@ -29,7 +61,7 @@ pub(super) async fn run(
     output::show(session.format(), &views, |_| {
         table(&["line", "key", "value"], shown.iter().map(|(line, record)| row(*line, record)))
     })?;
-    notice(&format!("would publish {} to {topic}", count(events, "event")));
+    notice(&format!("checked {} for {topic}; nothing was published", count(events, "event")));
     Ok(())
 }
 

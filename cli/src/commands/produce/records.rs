@@ -6,14 +6,17 @@ use std::fmt;
 
 use futures::stream::{self, LocalBoxStream, StreamExt};
 use highwater_client::event_json::SourceSchema;
-use highwater_client::{Header, Record};
+use highwater_client::{Header, Record, TopicDescription};
 use tokio::io::BufReader;
 
 use super::csv::CsvReader;
 use super::encoding::Encoders;
 use super::json::JsonReader;
 use super::lines::LineReader;
+use super::preview::TopicLimits;
+use super::whole::WholeReader;
 use crate::args::{CsvArgs, Input, Produce};
+use crate::backup::manifest::is_compacted;
 use crate::failure::Failure;
 use crate::output::count;
 
@@ -109,21 +112,35 @@ pub(super) fn check_options(produce: &Produce) -> Result<(), Failure> {
     let has_key = produce.key.is_some() || produce.key_separator.is_some();
     let hint = match produce.input {
         Input::Json if has_key => r#"give each event a "key""#,
+        Input::Whole if produce.key_separator.is_some() => {
+            return Err(Failure::usage("--key-separator cannot be used with --input whole")
+                .hint("use --key"));
+        }
         Input::Csv if has_key => "name the key's column with --key-column NAME",
         _ => return Ok(()),
     };
     Err(Failure::usage("--key and --key-separator cannot be used with this --input").hint(hint))
 }
 
-/// Reads standard input. `needs_keys` is set for a compacted topic.
-pub(super) fn read(produce: &Produce, encoders: Encoders, needs_keys: bool) -> Records<'_> {
+/// Reads standard input.
+pub(super) fn read<'a>(
+    produce: &'a Produce,
+    encoders: Encoders,
+    topic: &TopicDescription,
+) -> Records<'a> {
     let stdin = BufReader::with_capacity(1 << 16, tokio::io::stdin());
     let headers = produce.headers.iter().map(|(key, value)| Header::new(key, value.clone()));
-    let (headers, is_dry_run) = (headers.collect(), produce.dry_run);
-    let pipeline = Pipeline { headers, encoders, needs_keys, is_dry_run, index: 0 };
+    let pipeline = Pipeline {
+        headers: headers.collect(),
+        encoders,
+        needs_keys: is_compacted(&topic.config),
+        dry_run: produce.dry_run.then(|| TopicLimits::new(topic, produce.partition)),
+        index: 0,
+    };
     let encoders = &pipeline.encoders;
     match produce.input {
         Input::Lines => records(LineReader::new(stdin, produce), pipeline),
+        Input::Whole => records(WholeReader::new(stdin, produce), pipeline),
         Input::Json => records(JsonReader::new(stdin, encoders.chosen()), pipeline),
         Input::Csv => {
             records(CsvReader::new(stdin, &produce.csv, encoders.value.clone()), pipeline)
@@ -149,8 +166,8 @@ struct Pipeline {
     headers: Vec<Header>,
     encoders: Encoders,
     needs_keys: bool,
-    /// Checks that records can be encoded, but leaves them readable.
-    is_dry_run: bool,
+    /// A dry run checks each encoded record against these, and returns its readable form.
+    dry_run: Option<TopicLimits>,
     index: u64,
 }
 
@@ -170,8 +187,11 @@ impl Pipeline {
             )),
             Ok(mut entry) => {
                 entry.record.headers.extend_from_slice(&self.headers);
-                let readable = self.is_dry_run.then(|| entry.record.clone());
-                self.encoders.encode(line, entry).await.map(|encoded| readable.unwrap_or(encoded))
+                let dry_run = self.dry_run.map(|limits| (limits, entry.record.clone()));
+                self.encoders.encode(line, entry).await.and_then(|encoded| match dry_run {
+                    Some((limits, readable)) => limits.check(position, &encoded).map(|()| readable),
+                    None => Ok(encoded),
+                })
             }
             Err(failure) => Err(failure),
         };

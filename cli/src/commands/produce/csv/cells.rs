@@ -137,9 +137,10 @@ impl<'a> SchemaFields<'a> {
                     ("boolean", json!(true)),
                     ("array", json!([])),
                     ("object", json!({})),
+                    ("scalar", json!("1")),
                 ];
                 let accepted = samples.into_iter().find(|(_, sample)| accepts(sample));
-                vec![accepted.map_or("scalar", |(type_name, _)| type_name)]
+                vec![accepted.map_or("enum", |(type_name, _)| type_name)]
             }
         }
     }

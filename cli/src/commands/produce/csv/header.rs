@@ -106,6 +106,7 @@ impl Header {
             ColumnType::Json => format!("'{name}' (json)"),
             ColumnType::String | ColumnType::Number => format!("'{name}'"),
         });
+        let names = Vec::from_iter(names);
         let commas = match self.decimal_separator {
             Some(DecimalSeparator::Comma) => ", decimal commas",
             _ => "",
@@ -115,8 +116,8 @@ impl Header {
         format!(
             "separator '{}'{commas}, {header}, {}: {}",
             separator.escape_ascii(),
-            count(self.columns.iter().filter(|it| !it.name.is_empty()).count(), "column"),
-            shorten(&Vec::from_iter(names).join(", "))
+            count(names.len(), "column"),
+            shorten(&names.join(", "))
         )
     }
 

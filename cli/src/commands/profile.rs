@@ -71,7 +71,10 @@ pub(crate) fn run(
             output::data(format, &json!({"name": name, "deleted": true}))
         }
         ProfileCommand::List => {
-            let rows: Vec<_> = profiles.profiles.keys().map(|name| view(&profiles, name)).collect();
+            let source = in_effect(&profiles).ok().map(|(_, source)| source);
+            let names = profiles.profiles.keys();
+            let rows: Vec<_> =
+                names.map(|name| view_with(&profiles, name, source.as_ref())).collect();
             output::show(format, &rows, |rows| {
                 table(
                     &["name", "servers", "in use"],
@@ -114,11 +117,15 @@ fn warn_if_overridden(profiles: &Profiles) {
 }
 
 fn view(profiles: &Profiles, name: &str) -> ProfileView {
+    view_with(profiles, name, in_effect(profiles).ok().map(|(_, source)| source).as_ref())
+}
+
+fn view_with(profiles: &Profiles, name: &str, in_effect: Option<&Source>) -> ProfileView {
     ProfileView {
         name: name.to_owned(),
         servers: profiles.profiles[name].servers.clone(),
         current: profiles.current.as_deref() == Some(name),
-        in_use: in_effect(profiles).is_ok_and(|(_, source)| source.is_profile(name)),
+        in_use: in_effect.is_some_and(|source| source.is_profile(name)),
     }
 }
 

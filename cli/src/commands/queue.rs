@@ -36,12 +36,17 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let settings = settings.into_pairs()?;
             let deletes_events =
                 settings.iter().any(|(key, value)| key == "retention" && value == "acknowledged");
-            let (from, admin) = (from.start()?, session.connect().await?.admin());
-            Bounds::check(session, &admin, &topic, &[], from).await?.report_moves(from);
+            let from = from.start()?;
+            if let Start::Offset(_) = from {
+                let admin = session.connect().await?.admin();
+                Bounds::check(session, &admin, &topic, &[], from).await?.report_moves(from);
+            }
             let new = NewQueue::new(&name, topic).settings(settings).start(from);
             let new = if if_not_exists { new.if_not_exists() } else { new };
             if deletes_events
-                && let Some(preview) = losses::preview_queue_creation(&admin, new.clone()).await
+                && let Some(preview) =
+                    losses::preview_queue_creation(&session.connect().await?.admin(), new.clone())
+                        .await
             {
                 losses::confirm_or_warn_of(session, &preview)?;
             }

@@ -27,6 +27,7 @@ mod template;
 mod tls;
 mod views;
 mod wrong_port;
+mod yaml;
 
 use std::process::ExitCode;
 

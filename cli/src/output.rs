@@ -14,6 +14,7 @@ use highwater_client::{duration, escape};
 use serde::Serialize;
 
 use crate::failure::Failure;
+use crate::yaml;
 
 /// An output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -66,16 +67,33 @@ pub(crate) fn render<T: Serialize>(
     data: &T,
     table: impl FnOnce(&T) -> String,
 ) -> Result<String, Failure> {
-    let unprintable =
-        |error: &dyn std::fmt::Display| Failure::error(format!("cannot print: {error}"));
     Ok(match format {
         Format::Table => escape::lines(&table(data)).into_owned(),
         Format::Json => {
-            let json = serde_json::to_string_pretty(data).map_err(|error| unprintable(&error))?;
+            let json = serde_json::to_string_pretty(data).map_err(unprintable)?;
             format!("{}\n", escape::lines(&json))
         }
-        Format::Yaml => serde_yaml_ng::to_string(data).map_err(|error| unprintable(&error))?,
+        Format::Yaml => yaml::to_string(data).map_err(unprintable)?,
     })
+}
+
+/// Like [`render`], for one item of a stream: a line of JSON, or a YAML document.
+pub(crate) fn render_item<T: Serialize>(
+    format: Format,
+    item: &T,
+    line: impl FnOnce(&T) -> String,
+) -> Result<String, Failure> {
+    Ok(match format {
+        Format::Table => format!("{}\n", escape::line(&line(item))),
+        Format::Json => {
+            format!("{}\n", escape::line(&serde_json::to_string(item).map_err(unprintable)?))
+        }
+        Format::Yaml => format!("---\n{}", yaml::to_string(item).map_err(unprintable)?),
+    })
+}
+
+fn unprintable(error: impl std::fmt::Display) -> Failure {
+    Failure::error(format!("cannot print: {error}"))
 }
 
 /// Prints a result that has no table: as JSON or YAML, and otherwise not at all.

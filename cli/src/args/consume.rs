@@ -51,9 +51,12 @@ pub(crate) struct Consume {
     #[arg(long, alias = "from", value_name = "POSITION", allow_hyphen_values = true)]
     pub(crate) offset: Option<Position>,
     /// Stop before this position in each partition, or at its current end. It has the same forms as
-    /// --offset.
-    #[arg(long, alias = "to", value_name = "POSITION", allow_hyphen_values = true, conflicts_with_all = ["follow", "group", "queue"])]
+    /// --offset. A group accepts only end, and may also print events that arrive meanwhile.
+    #[arg(long, alias = "to", value_name = "POSITION", allow_hyphen_values = true, conflicts_with_all = ["follow", "queue"])]
     pub(crate) until: Option<Position>,
+    /// Print only this many of each topic's newest events, across its partitions.
+    #[arg(long, value_name = "COUNT", conflicts_with_all = ["offset", "until", "from_beginning", "filter", "follow", "group", "queue"], value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) last: Option<u32>,
     /// Output format (table, json or yaml), or a start position as for --offset. Repeat it to set
     /// both.
     #[arg(

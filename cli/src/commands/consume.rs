@@ -5,6 +5,7 @@
 
 mod blocked;
 mod decode;
+mod group;
 mod merge;
 mod queue;
 mod range;
@@ -13,17 +14,14 @@ mod table;
 mod topics;
 
 use std::collections::HashSet;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Write};
 
-use futures::{StreamExt, stream};
-use highwater_client::{Client, Event, Isolation, escape};
+use highwater_client::{Event, Isolation, escape};
 use serde::Serialize;
 
 use self::decode::DecodedRecord;
-use self::search::Search;
 use self::table::EventTable;
 use super::Session;
-use super::offsets::Bounds;
 use crate::args::{Consume, PositionOrFormat};
 use crate::failure::Failure;
 use crate::output::{Format, notice, quiet_on_broken_pipe};
@@ -67,7 +65,7 @@ pub(crate) async fn run(session: &Session, mut consume: Consume) -> Result<(), F
         match &consume.group {
             _ if consume.topics.is_empty() => queue::run(session, client, consume, style).await,
             None => topics::run(session, client, consume, position, style).await,
-            Some(group) => consume_in_group(session, client, consume, group, position, style).await,
+            Some(group) => group::run(session, client, consume, group, position, style).await,
         }
     };
     blocked::watch_during(&client.admin(), consume, Box::pin(reading)).await
@@ -77,6 +75,18 @@ pub(crate) async fn run(session: &Session, mut consume: Consume) -> Result<(), F
 fn start_position(consume: &Consume, in_output: Option<Position>) -> Result<Position, Failure> {
     if in_output.is_some() && consume.offset.is_some() {
         return Err(Failure::usage("--offset conflicts with the position in -o"));
+    }
+    if consume.group.is_some() && consume.until.is_some_and(|until| until != Position::End) {
+        return Err(Failure::usage(
+            "a group can stop only at the end, because it commits what it receives",
+        )
+        .hint("use '--until end', or read without --group"));
+    }
+    if let Some(count) = consume.last {
+        return match in_output {
+            Some(_) => Err(Failure::usage("--last conflicts with the position in -o")),
+            None => Ok(Position::BeforeEnd(count.into())),
+        };
     }
     let Some(position) = in_output.or(consume.offset) else { return Ok(Position::Start) };
     if consume.from_beginning && position != Position::Start {
@@ -102,59 +112,6 @@ fn start_position(consume: &Consume, in_output: Option<Position>) -> Result<Posi
 
 fn isolation(consume: &Consume) -> Isolation {
     if consume.uncommitted { Isolation::Uncommitted } else { Isolation::Committed }
-}
-
-/// Consumes as one group member for each topic, until interrupted or `-n` records are printed.
-async fn consume_in_group(
-    session: &Session,
-    client: &Client,
-    consume: &Consume,
-    group: &str,
-    position: Position,
-    style: &mut Style,
-) -> Result<(), Failure> {
-    let filter = search::broker_filter(client, consume).await;
-    let mut members = Vec::new();
-    for topic in &consume.topics {
-        let builder = client.consumer(topic).stall_timeout(session.timeout).group(group);
-        let builder = builder.isolation(isolation(consume)).filter(&filter);
-        Bounds::reject_time(session, &client.admin(), topic, &[], position).await?;
-        let subscribing = builder.start(position.start()?).rack(&consume.rack).subscribe();
-        members.push(session.with_timeout("joining the group", subscribing).await?);
-    }
-    let mut events = stream::select_all(&mut members);
-    let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
-    style.start_streaming(&mut out)?;
-    let mut search = Search::new(client, consume);
-    let mut remaining = consume.number;
-    let mut outcome = Ok(());
-    while remaining != Some(0) && outcome.is_ok() {
-        // Polling for the next record marks the previous one as processed, so flush it first.
-        quiet_on_broken_pipe(out.flush())?;
-        let event = tokio::select! {
-            event = events.next() => event,
-            _ = tokio::signal::ctrl_c() => break,
-        };
-        match event {
-            Some(Ok(event)) => {
-                let Some(decoded) = search.select(&event).await else { continue };
-                outcome = quiet_on_broken_pipe(write_event(&event, &decoded, style, &mut out));
-                remaining = remaining.map(|remaining| remaining - 1);
-            }
-            Some(Err(error)) if error.is_retriable() => notice(&error.to_string()),
-            Some(Err(error)) => outcome = Err(error.into()),
-            None => break,
-        }
-    }
-    drop(events);
-    let flushed = quiet_on_broken_pipe(out.flush());
-    // Closing commits the offsets, so do not close if printing a record failed.
-    if outcome.is_ok() && flushed.is_ok() {
-        for member in members {
-            member.close().await;
-        }
-    }
-    outcome.and(flushed)
 }
 
 /// Splits the values of `-o` into a start position and an output format.
@@ -243,8 +200,8 @@ fn write_with_view<'a, V: Serialize>(
             writeln!(out, "{}", escape::line(&json))
         }
         Style::Yaml => {
-            out.write_all(b"---\n")?;
-            serde_yaml_ng::to_writer(out, &view(Format::Yaml)).map_err(io::Error::other)
+            let yaml = crate::yaml::to_string(&view(Format::Yaml)).map_err(io::Error::other)?;
+            write!(out, "---\n{yaml}")
         }
         Style::Table(table) => table.add(&decoded.as_text(event), out),
     }

@@ -32,7 +32,7 @@ use super::{Session, diagnosis};
 use crate::args::Produce;
 use crate::env;
 use crate::failure::{Exit, Failure};
-use crate::output::{Format, notice, quiet_on_broken_pipe};
+use crate::output::{Format, notice, quiet_on_broken_pipe, render_item};
 use crate::views::AckView;
 use encoding::Encoders;
 use records::{InputPosition, Records};
@@ -372,17 +372,10 @@ impl Report {
             progress.set_message(format!("{} events", self.acknowledged));
             progress.inc(1);
         }
-        let view = AckView::new(&self.topic, ack);
-        let failed =
-            |error: &dyn std::fmt::Display| Failure::error(format!("cannot print: {error}"));
-        let text = match self.format {
-            Format::Table => return Ok(()),
-            Format::Json => serde_json::to_string(&view).map_err(|error| failed(&error))? + "\n",
-            Format::Yaml => {
-                let yaml = serde_yaml_ng::to_string(&view).map_err(|error| failed(&error))?;
-                format!("---\n{yaml}")
-            }
-        };
+        if self.format == Format::Table {
+            return Ok(());
+        }
+        let text = render_item(self.format, &AckView::new(&self.topic, ack), |_| String::new())?;
         quiet_on_broken_pipe(io::stdout().lock().write_all(text.as_bytes()))
     }
 

@@ -90,25 +90,11 @@ fn changes(known: &mut BTreeMap<String, Instance>, list: &[Instance]) -> Vec<Cha
 }
 
 fn print(format: Format, change: &ChangeView) -> Result<(), Failure> {
-    let text = match format {
-        Format::Table => {
-            let InstanceView { id, address, attributes, .. } = &change.instance;
-            let address = or_dash(Some(address).filter(|text| !text.is_empty()));
-            let line = format!("{} {id} {address} {}", change.change, pairs(attributes));
-            format!("{}\n", escape::line(&line))
-        }
-        Format::Json => {
-            format!("{}\n", escape::line(&serde_json::to_string(change).map_err(unprintable)?))
-        }
-        Format::Yaml => {
-            format!("---\n{}", serde_yaml_ng::to_string(change).map_err(unprintable)?)
-        }
-    };
-    output::print(&text)
-}
-
-fn unprintable(error: impl std::fmt::Display) -> Failure {
-    Failure::error(format!("cannot print: {error}"))
+    output::print(&output::render_item(format, change, |change| {
+        let InstanceView { id, address, attributes, .. } = &change.instance;
+        let address = or_dash(Some(address).filter(|text| !text.is_empty()));
+        format!("{} {id} {address} {}", change.change, pairs(attributes))
+    })?)
 }
 
 fn instance_table(instances: &[InstanceView]) -> String {

@@ -123,3 +123,33 @@ fn reset_can_wait_for_a_killed_members_session_to_expire() {
     cluster.run_ok(&[&reset[..], &["--wait"]].concat());
     assert_eq!(cluster.run_ok(&["consume", "orders", "-g", "billing", "-n", "2"]), "old\nnew\n");
 }
+
+#[test]
+fn last_events_are_the_newest_of_all_partitions() {
+    let cluster = Cluster::start();
+    cluster.run_ok(&["topic", "create", "orders", "-p", "2", "-c", "retention.ms=-1"]);
+    for (partition, time) in [("0", 1), ("1", 2), ("1", 3), ("0", 4), ("0", 5)] {
+        let event = format!(r#"{{"value": "{time}", "timestamp_ms": 176722560000{time}}}"#);
+        let arguments = ["produce", "orders", "--input", "json", "-p", partition];
+        assert!(cluster.produce(&arguments, event.as_bytes()).status.success());
+    }
+    assert_eq!(cluster.run_ok(&["consume", "orders", "--last", "3"]), "3\n4\n5\n");
+}
+
+#[test]
+fn group_stops_at_the_end_and_continues_there() {
+    let cluster = with_old_and_new_record();
+    let read = |group, start| {
+        cluster.run_ok(&["consume", "orders", "-g", group, "-o", start, "--until", "end"])
+    };
+    assert_eq!([read("a", "start"), read("a", "start"), read("b", "end")], ["old\nnew\n", "", ""]);
+    // The transaction's marker follows the last event.
+    assert!(
+        cluster.produce(&["produce", "orders", "--transaction", "t"], b"last\n").status.success()
+    );
+    assert_eq!(read("a", "end"), "last\n", "a committed offset takes precedence");
+    assert_eq!(
+        cluster.cli(&["consume", "orders", "-g", "a", "--until", "1"]).status.code(),
+        Some(2)
+    );
+}

@@ -1,6 +1,6 @@
 //! `consume` without a group: reads topics in turn up to their ends, or follows all of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufWriter, Stdout, Write};
 use std::task::Poll;
 
@@ -141,7 +141,11 @@ impl<'a> TopicReader<'a> {
             if printer.remaining == Some(0) {
                 break;
             }
-            let printed = printer.print(self.read_to_end(plan).await?).await;
+            let events = self.read_to_end(plan).await?;
+            let printed = match self.consume.last {
+                Some(count) => printer.print_last(events, count as usize).await,
+                None => printer.print(events).await,
+            };
             printed.map_err(|it| it.hint_if(reason::OFFSET_OUT_OF_RANGE, DELETED_HINT))?;
         }
         Ok(())
@@ -244,6 +248,21 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
+    async fn print_last(
+        &mut self,
+        mut events: impl Stream<Item = Result<Event, ConsumeError>> + Unpin,
+        count: usize,
+    ) -> Result<(), Failure> {
+        let mut last = VecDeque::new();
+        while let Some(event) = events.try_next().await? {
+            if last.len() == count {
+                last.pop_front();
+            }
+            last.push_back(event);
+        }
+        self.print(stream::iter(last).map(Ok)).await
+    }
+
     async fn print(
         &mut self,
         mut events: impl Stream<Item = Result<Event, ConsumeError>> + Unpin,

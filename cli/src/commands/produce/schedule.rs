@@ -15,7 +15,7 @@ use crate::args::Produce;
 use crate::commands::Session;
 use crate::env;
 use crate::failure::Failure;
-use crate::output::{Format, notice};
+use crate::output::{Format, notice, render_item};
 use crate::position::Timestamp;
 
 /// A request is sent once it has this many records, or this many bytes.
@@ -194,19 +194,11 @@ impl Scheduler {
     }
 }
 
-fn render(format: Format, schedule: &Schedule) -> anyhow::Result<String> {
-    let view = schedule.view();
-    Ok(match format {
-        Format::Table => view.id + "\n",
-        Format::Json => serde_json::to_string(&view)? + "\n",
-        Format::Yaml => format!("---\n{}", serde_yaml_ng::to_string(&view)?),
-    })
-}
-
 /// Ignores a closed pipe, as after `| head -1`, so that all lines are still scheduled.
 fn print(format: Format, stored: &[Schedule]) -> Result<(), Failure> {
-    let lines: Result<String, _> = stored.iter().map(|it| render(format, it)).collect();
-    let lines = lines.map_err(|error| Failure::error(format!("cannot print: {error}")))?;
+    let render =
+        |schedule: &Schedule| render_item(format, &schedule.view(), |view| view.id.clone());
+    let lines = stored.iter().map(render).collect::<Result<String, _>>()?;
     match io::stdout().lock().write_all(lines.as_bytes()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
         _ => Ok(()),

@@ -1,0 +1,147 @@
+//! `consume --group`: prints events as one member for each topic, and commits after printing.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufWriter, Write};
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use highwater_client::{Admin, Client};
+
+use super::range::Source;
+use super::search::{self, Search};
+use super::{Style, isolation, write_event};
+use crate::args::Consume;
+use crate::commands::Session;
+use crate::commands::offsets::Bounds;
+use crate::failure::Failure;
+use crate::output::{notice, quiet_on_broken_pipe};
+use crate::position::Position;
+
+/// How often `--until end` reads the group's committed offsets.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Runs until it is interrupted, has printed `-n` events, or the group has reached `--until`.
+pub(super) async fn run(
+    session: &Session,
+    client: &Client,
+    consume: &Consume,
+    group: &str,
+    position: Position,
+    style: &mut Style,
+) -> Result<(), Failure> {
+    let (admin, filter) = (client.admin(), search::broker_filter(client, consume).await);
+    let (mut members, mut ends) = (Vec::new(), Ends::default());
+    for topic in &consume.topics {
+        Bounds::reject_time(session, &admin, topic, &[], position).await?;
+        let builder = client.consumer(topic).stall_timeout(session.timeout).group(group);
+        let builder =
+            builder.isolation(isolation(consume)).filter(&filter).start(position.start()?);
+        if consume.until.is_some() {
+            let source = Source { admin: &admin, topic, isolation: isolation(consume) };
+            ends.add(session, &source, position).await?;
+        }
+        let subscribing = builder.rack(&consume.rack).subscribe();
+        members.push(session.with_timeout("joining the group", subscribing).await?);
+    }
+    let mut at_end = pin!(ends.wait_until_committed(session, &admin, group));
+    let mut events = stream::select_all(&mut members);
+    let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
+    style.start_streaming(&mut out)?;
+    let mut search = Search::new(client, consume);
+    let mut remaining = consume.number;
+    let mut outcome = Ok(());
+    while remaining != Some(0) && outcome.is_ok() {
+        // Polling for the next record marks the previous one as processed, so flush it first.
+        quiet_on_broken_pipe(out.flush())?;
+        let event = tokio::select! {
+            event = events.next() => event,
+            reached = &mut at_end, if consume.until.is_some() => {
+                outcome = reached;
+                break;
+            }
+            _ = tokio::signal::ctrl_c() => break,
+        };
+        match event {
+            Some(Ok(event)) => {
+                let Some(decoded) = search.select(&event).await else { continue };
+                outcome = quiet_on_broken_pipe(write_event(&event, &decoded, style, &mut out));
+                remaining = remaining.map(|remaining| remaining - 1);
+            }
+            Some(Err(error)) if error.is_retriable() && consume.until.is_none() => {
+                notice(&error.to_string())
+            }
+            Some(Err(error)) => outcome = Err(error.into()),
+            None => break,
+        }
+    }
+    drop(events);
+    let flushed = quiet_on_broken_pipe(out.flush());
+    // Closing commits the offsets, so do not close if printing a record failed.
+    if outcome.is_ok() && flushed.is_ok() {
+        for member in members {
+            member.close().await;
+        }
+    }
+    outcome.and(flushed)
+}
+
+/// Where the partitions that have events ended when the command started, by topic and partition.
+#[derive(Default)]
+struct Ends(BTreeMap<(String, u32), End>);
+
+struct End {
+    offset: i64,
+    /// Whether a group without a committed offset would start before the end.
+    is_after_start: bool,
+}
+
+impl Ends {
+    async fn add(
+        &mut self,
+        session: &Session,
+        source: &Source<'_>,
+        start: Position,
+    ) -> Result<(), Failure> {
+        let topic = session
+            .with_timeout("looking up the topic", source.admin.get_topic(source.topic))
+            .await?;
+        let partitions = Vec::from_iter(topic.partitions.iter().map(|it| it.partition));
+        let range_from =
+            |start| source.resolve_range(session, &partitions, start, Some(Position::End));
+        let all = range_from(Position::Start).await?.ends;
+        let after_start =
+            if start == Position::Start { all.clone() } else { range_from(start).await?.ends };
+        for (partition, offset) in all {
+            let is_after_start = after_start.contains_key(&partition);
+            self.0.insert((source.topic.to_owned(), partition), End { offset, is_after_start });
+        }
+        Ok(())
+    }
+
+    /// Committed offsets also cover the partitions that other members read.
+    async fn wait_until_committed(
+        &self,
+        session: &Session,
+        admin: &Admin,
+        group: &str,
+    ) -> Result<(), Failure> {
+        loop {
+            let offsets = session
+                .with_timeout("reading the committed offsets", admin.committed_offsets(group))
+                .await?;
+            let committed = BTreeMap::from_iter(
+                offsets.into_iter().map(|it| ((it.topic, it.partition), it.offset)),
+            );
+            let is_reached =
+                |(partition, end): (&(String, u32), &End)| match committed.get(partition) {
+                    Some(offset) => *offset >= end.offset,
+                    None => !end.is_after_start,
+                };
+            if self.0.iter().all(is_reached) {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}

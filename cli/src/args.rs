@@ -203,7 +203,7 @@ pub(crate) enum Command {
 #[derive(Debug, Args)]
 pub(crate) struct Apply {
     /// Show the changes without applying them. Exits with 6 if there are any.
-    #[arg(long)]
+    #[arg(long = "dry-run", visible_alias = "plan")]
     pub(crate) plan: bool,
     /// Also remove resources that match the files' 'prune' patterns but are not declared in them.
     #[arg(long)]
@@ -304,6 +304,12 @@ pub(crate) enum Topic {
     Delete {
         /// Topic name.
         name: String,
+        /// Succeed if the topic does not exist.
+        #[arg(long)]
+        if_exists: bool,
+        /// Show what would be lost, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Delete the events before an offset or a time.
     ///
@@ -347,6 +353,9 @@ pub(crate) struct Trim {
     /// The first event to keep: start, end, an offset, or a time such as 2027-01-31 or -7d.
     #[arg(long, value_name = "OFFSET|@TIME", allow_hyphen_values = true)]
     pub(crate) to: Position,
+    /// Show what would be lost, without changing anything.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -379,6 +388,9 @@ pub(crate) enum Group {
         /// Wait up to --timeout for the group to become empty.
         #[arg(long)]
         wait: bool,
+        /// Show what would be lost, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// List the dead letters that are waiting.
     DeadLetters(GroupLetterArgs),
@@ -413,6 +425,9 @@ pub(crate) struct Reset {
     /// Apply the reset instead of previewing it.
     #[arg(long)]
     pub(crate) execute: bool,
+    /// Only preview the reset, which is the default.
+    #[arg(long = "dry-run", conflicts_with = "execute")]
+    _dry_run: bool,
     /// Wait up to --timeout for the group to become empty. A killed member stays in the group until
     /// its session expires.
     #[arg(long)]

@@ -203,6 +203,9 @@ pub(crate) enum Cluster {
         /// and moves off a node that is down continue.
         #[arg(long, conflicts_with = "execute")]
         cancel: bool,
+        /// Only show the moves, which is the default.
+        #[arg(long = "dry-run", conflicts_with_all = ["execute", "cancel"])]
+        _dry_run: bool,
     },
 }
 

@@ -98,6 +98,9 @@ pub(crate) enum Queue {
         /// Only this partition. An offset needs it, unless the topic has one partition.
         #[arg(short = 'p', long)]
         partition: Option<u32>,
+        /// Show what would be lost, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Deliver stuck, delayed or acknowledged messages again, with a full set of deliveries.
     Retry(MessageArgs),
@@ -147,6 +150,9 @@ pub(crate) enum Queue {
     Delete {
         /// Queue name.
         name: String,
+        /// Show what would be lost, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 

@@ -59,6 +59,9 @@ pub(crate) enum Schedule {
         /// Cancel the schedules that this user created or last replaced.
         #[arg(long, value_name = "USER", group = "selection", value_parser = NonEmptyStringValueParser::new())]
         created_by: Option<String>,
+        /// List the selected schedules, without cancelling them.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 

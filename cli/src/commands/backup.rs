@@ -55,7 +55,10 @@ fn check_patterns(patterns: &[String], names: &[&str], source: &str) -> Result<(
     }
 }
 
-async fn enforces_permissions(session: &Session, admin: &Admin) -> Result<bool, Failure> {
+pub(super) async fn enforces_permissions(
+    session: &Session,
+    admin: &Admin,
+) -> Result<bool, Failure> {
     let auth = async {
         match admin.auth().await {
             // The first release has no authorization.
@@ -68,7 +71,7 @@ async fn enforces_permissions(session: &Session, admin: &Admin) -> Result<bool, 
 
 /// Whether the caller lacks `permission`. Returns false if the resource name cannot be written as a
 /// permission; the broker still checks the request that uses it.
-async fn lacks_permission(
+pub(super) async fn lacks_permission(
     session: &Session,
     admin: &Admin,
     permission: &str,

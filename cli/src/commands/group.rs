@@ -43,7 +43,10 @@ pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Fail
             output::show(session.format(), &complete_lag(session, &admin, &name).await?, lag)
         }
         Group::ResetOffsets(reset) => reset_offsets(session, reset).await,
-        Group::Delete { name, wait } => {
+        Group::Delete { name, dry_run: true, .. } => {
+            losses::dry_run(session, Change::DeleteGroup(name)).await
+        }
+        Group::Delete { name, wait, .. } => {
             confirm_loss(session, Change::DeleteGroup(name.clone())).await?;
             let admin = session.connect().await?.admin();
             let context = format!("deleting group '{name}'");

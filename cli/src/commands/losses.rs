@@ -6,18 +6,29 @@ use std::time::Duration;
 use highwater_client::inspection::{Change, LossPreview};
 use highwater_client::queue::NewQueue;
 use highwater_client::{Admin, AdminError, escape, reason};
+use serde_json::json;
 
-use super::Session;
+use super::{Session, report};
 use crate::failure::{Exit, Failure};
 use crate::output::{is_interactive, notice};
 
 /// The longest that a preview delays its command.
 pub(super) const PREVIEW_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Prints what `change` destroys, and asks for confirmation unless `--yes` was given.
-pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<(), Failure> {
+/// Prints what `change` would destroy, for `--dry-run`. Fails if that is unknown.
+pub(super) async fn dry_run(session: &Session, change: Change) -> Result<(), Failure> {
+    let preview = request(&session.connect().await?.admin(), &change).await?;
+    warn(&preview);
+    let losses = Vec::from_iter(preview.losses.iter().map(|loss| &loss.text));
+    let view = json!({"summary": preview.summary, "events": preview.events, "losses": losses, "notes": preview.notes});
+    report(session, &view, &format!("without --dry-run, this {}", escape::line(&preview.summary)))
+}
+
+/// Prints what `change` destroys, and asks for confirmation unless `--yes` was given. Returns the
+/// summary that was confirmed.
+pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<String, Failure> {
     if !session.yes && !is_interactive() {
-        return session.confirm(&uncounted_summary(&change));
+        session.confirm(&uncounted_summary(&change))?;
     }
     // A share group without queues has no preview, and can still be deleted.
     let must_exist = !session.yes && !matches!(change, Change::DeleteGroup(_));
@@ -27,7 +38,8 @@ pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<()
         Err(failure) => unchecked(&change, &failure),
     };
     warn(&preview);
-    session.confirm(&preview.summary)
+    session.confirm(&preview.summary)?;
+    Ok(preview.summary)
 }
 
 /// Returns the broker's preview, or else an incomplete one that explains why there is none.

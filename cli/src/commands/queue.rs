@@ -80,7 +80,9 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let filter = partition.into_iter().fold(filter, MessageFilter::partition);
             stuck(session, filter, count.map_or(usize::MAX, NonZeroUsize::get)).await
         }
-        Command::Seek { name, to, partition } => seek(session, &name, to, partition).await,
+        Command::Seek { name, to, partition, dry_run } => {
+            seek(session, &name, to, partition, dry_run).await
+        }
         Command::Retry(messages) => {
             let admin = session.connect().await?.admin();
             let retried = admin.retry_messages(&messages.name, selection(&messages));
@@ -109,7 +111,10 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
         Command::Dismiss { name, letters } => {
             dead_letters::dismiss(session, Letters::of_queue(name), &letters).await
         }
-        Command::Delete { name } => delete(session, &name).await,
+        Command::Delete { name, dry_run: true } => {
+            losses::dry_run(session, Change::DeleteQueue(name)).await
+        }
+        Command::Delete { name, .. } => delete(session, &name).await,
     }
 }
 
@@ -308,6 +313,7 @@ async fn seek(
     name: &str,
     to: Position,
     partition: Option<u32>,
+    is_dry_run: bool,
 ) -> Result<(), Failure> {
     let (mut to, admin) = (to.start()?, session.connect().await?.admin());
     if let Start::Offset(_) = to {
@@ -319,7 +325,11 @@ async fn seek(
             to = Start::Earliest;
         }
     }
-    confirm_loss(session, Change::SeekQueue { queue: name.to_owned(), partition, to }).await?;
+    let change = Change::SeekQueue { queue: name.to_owned(), partition, to };
+    if is_dry_run {
+        return losses::dry_run(session, change).await;
+    }
+    confirm_loss(session, change).await?;
     let moved =
         session.with_timeout("moving the queue", admin.seek_queue(name, partition, to)).await;
     let hint = "'broker-cli topic describe TOPIC' shows each partition's offsets";

@@ -9,8 +9,9 @@ use highwater_client::views::schedule::ScheduleView;
 use highwater_client::{Admin, Record, ScheduleFilter, ScheduleState, escape, reason};
 
 use super::Session;
+use super::backup::{enforces_permissions, lacks_permission};
 use crate::args::Schedule;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, notice, or_dash, table};
 use crate::position::Timestamp;
 use crate::shell::quote;
@@ -57,7 +58,7 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
                     + &event.unwrap_or_default()
             })
         }
-        Schedule::Cancel { id: None, topic, prefix, created_by } => {
+        Schedule::Cancel { id: None, topic, prefix, created_by, dry_run } => {
             let scope = [("of user", &created_by), ("for topic", &topic), ("with prefix", &prefix)];
             let scope: String = scope
                 .iter()
@@ -68,7 +69,10 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
             let selected = list(session, &admin, filter, usize::MAX).await?;
             // With --created-by, released scripts rely on success for a deleted topic.
             if selected.is_empty() && created_by.is_none() {
-                reject_mistyped(session, &admin, topic, prefix).await?;
+                check_empty_selection(session, &admin, topic, prefix).await?;
+            }
+            if dry_run {
+                return show_selection(session, &selected);
             }
             // A script that lacks --yes fails even while nothing matches.
             if !selected.is_empty() || !output::is_interactive() {
@@ -83,12 +87,12 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
                 }
                 format => output::data(format, &cancelled)?,
             }
-            if selected.is_empty() && created_by.is_none() {
-                notice(
-                    "hint: only schedules that you may list are selected; check your permissions, or select another user's with --created-by",
-                );
-            }
             outcome
+        }
+        Schedule::Cancel { id: Some(id), dry_run: true, .. } => {
+            let found =
+                session.with_timeout("reading the schedule", admin.get_schedule(&id)).await?;
+            show_selection(session, &[found])
         }
         Schedule::Cancel { id: Some(id), .. } => {
             let cancelled = admin.cancel_schedule(&id);
@@ -103,8 +107,18 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
     }
 }
 
-/// Fails if a selection is empty because of a mistake, and not because nothing is scheduled.
-async fn reject_mistyped(
+fn show_selection(
+    session: &Session,
+    selected: &[highwater_client::Schedule],
+) -> Result<(), Failure> {
+    let views = Vec::from_iter(selected.iter().map(|schedule| schedule.view()));
+    output::show(session.format(), &views, |views| list_table(views))?;
+    notice(&format!("selected {}; nothing was cancelled", output::count(views.len(), "schedule")));
+    Ok(())
+}
+
+/// Fails if a selection may be empty for another reason than that nothing is scheduled.
+async fn check_empty_selection(
     session: &Session,
     admin: &Admin,
     topic: Option<String>,
@@ -116,6 +130,11 @@ async fn reject_mistyped(
     }
     if let Some(topic) = topic {
         session.with_timeout("looking up the topic", admin.get_topic(&topic)).await?;
+    } else if enforces_permissions(session, admin).await?
+        && lacks_permission(session, admin, "see topic *").await?
+    {
+        let message = "no schedule matches in the topics that you may see, but others are hidden";
+        return Err(Failure::new(Exit::NotAllowed, message).hint("select a topic with --topic"));
     }
     Ok(())
 }

@@ -4,8 +4,8 @@ mod ask;
 
 use std::collections::BTreeMap;
 
+use highwater_client::Instance;
 use highwater_client::views::service::InstanceView;
-use highwater_client::{Instance, escape};
 
 use super::Session;
 use crate::args::Service;

@@ -96,13 +96,13 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             report_adjusted_settings(config, &topic);
             output::show(session.format(), &topic, summarize)
         }
-        Topic::Delete { name } => {
-            losses::confirm_loss(session, Change::DeleteTopic(name.clone())).await?;
-            let admin = session.connect().await?.admin();
-            session.with_timeout(&format!("deleting '{name}'"), admin.delete_topic(&name)).await?;
-            notice(&format!("deleted topic {name}"));
-            output::data(session.format(), &json!({"name": name, "deleted": true}))
-        }
+        Topic::Delete { name, if_exists, dry_run } => match delete(session, &name, dry_run).await {
+            Err(failure) if if_exists && failure.has_reason(reason::UNKNOWN_TOPIC) => {
+                notice(&format!("topic {name} does not exist"));
+                output::data(session.format(), &json!({"name": name, "deleted": false}))
+            }
+            outcome => outcome,
+        },
         Topic::Trim(arguments) => trim::run(session, arguments).await,
         Topic::Restore(arguments) => super::backup::restore_topic(session, arguments).await,
         Topic::Options => {
@@ -112,6 +112,18 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             output::show(session.format(), &options, |options| option_table(options))
         }
     }
+}
+
+async fn delete(session: &Session, name: &str, is_dry_run: bool) -> Result<(), Failure> {
+    let change = Change::DeleteTopic(name.to_owned());
+    if is_dry_run {
+        return losses::dry_run(session, change).await;
+    }
+    losses::confirm_loss(session, change).await?;
+    let admin = session.connect().await?.admin();
+    session.with_timeout(&format!("deleting '{name}'"), admin.delete_topic(name)).await?;
+    notice(&format!("deleted topic {name}"));
+    output::data(session.format(), &json!({"name": name, "deleted": true}))
 }
 
 /// Prompts or warns before a configuration change that deletes records.

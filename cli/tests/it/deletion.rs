@@ -183,3 +183,45 @@ fn changes_to_a_topic_name_the_queues_and_schedules_that_they_affect() {
         assert!(warnings.iter().all(|it| printed.contains(it)), "{command}: {printed}");
     }
 }
+
+#[test]
+fn dry_runs_change_nothing_even_with_yes() {
+    let cluster = Cluster::start();
+    cluster.run_ok(&["topic", "create", "orders"]);
+    cluster.run_ok(&["queue", "create", "q", "--topic", "orders"]);
+    assert!(cluster.produce(&["produce", "orders"], b"a\nb\n").status.success());
+    assert!(
+        cluster
+            .produce(&["produce", "orders", "--delay", "1h", "--id", "s"], b"c\n")
+            .status
+            .success()
+    );
+    cluster.run_ok(&["consume", "orders", "-g", "g", "-n", "1"]);
+    let state = || {
+        ["consume orders", "queue messages q", "group list", "schedule list"]
+            .map(|line| cluster.run_ok(&Vec::from_iter(line.split(' '))).lines().count())
+    };
+    let before = state();
+    for (line, expected) in [
+        ("topic delete orders", "2 events"),
+        ("topic trim orders --to end", "2 events"),
+        ("queue seek q --to end", "without --dry-run"),
+        ("queue delete q", "without --dry-run"),
+        ("group delete g", "without --dry-run"),
+        ("group reset-offsets g --to end", "nothing was changed"),
+        ("schedule cancel s", "selected 1 schedule"),
+        ("schedule cancel --topic orders", "selected 1 schedule"),
+    ] {
+        let output = cluster.cli(&Vec::from_iter(line.split(' ').chain(["--dry-run", "--yes"])));
+        assert!(
+            output.status.success() && stderr(&output).contains(expected),
+            "{line}: {output:?}"
+        );
+    }
+    assert_eq!(state(), before);
+    for is_deleted in [true, false] {
+        let result =
+            cluster.json(&["topic", "delete", "orders", "--if-exists", "--yes", "-o", "json"]);
+        assert_eq!(result["deleted"], is_deleted);
+    }
+}

@@ -164,9 +164,7 @@ fn schedules_of_a_topic_or_prefix_are_counted_and_then_cancelled() {
         assert_eq!(cancel(invalid).status.code(), Some(2), "{invalid:?}");
     }
     let none = stderr(&cancel(&["-y", "--prefix", "tri", "--topic", "mail"]));
-    let hint = "hint: only schedules that you may list are selected; check your permissions, or \
-        select another user's with --created-by";
-    assert_eq!(none, format!("cancelled 0 schedules\n{hint}\n"));
+    assert_eq!(none, "cancelled 0 schedules\n");
     assert_eq!(cancel(&["-y", "--prefix", "tri*"]).status.code(), Some(2));
     assert_eq!(cancel(&["-y", "--topic", "ordres"]).status.code(), Some(3));
     assert!(stderr(&cancel(&["trial"])).contains("are still scheduled"));

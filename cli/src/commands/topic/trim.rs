@@ -8,9 +8,8 @@ use highwater_client::{Admin, FetchOptions, Isolation, Start, reason};
 
 use super::CONCURRENT_REQUESTS;
 use crate::args::Trim;
-use crate::commands::Session;
-use crate::commands::losses::confirm_loss;
 use crate::commands::offsets::Bounds;
+use crate::commands::{Session, losses};
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, is_interactive, list};
@@ -29,7 +28,7 @@ pub(super) async fn run(session: &Session, trim: Trim) -> Result<(), Failure> {
         .hint("to delete all current events, use '--to end'"));
     }
     let loss = format!("deletes events from topic '{name}'");
-    if !is_interactive() {
+    if !is_interactive() && !trim.dry_run {
         session.confirm(&loss)?;
     }
     let admin = session.connect().await?.admin();
@@ -37,13 +36,20 @@ pub(super) async fn run(session: &Session, trim: Trim) -> Result<(), Failure> {
     Bounds::reject_time(session, &admin, name, &partitions, trim.to).await?;
     let mut targets: BTreeMap<u32, Start> = partitions.iter().map(|it| (*it, to)).collect();
     match resolve(session, &admin, name, &partitions, to).await {
+        resolved if trim.dry_run => {
+            let change = Change::TrimTopic { topic: name.clone(), before_offsets: resolved? };
+            return losses::dry_run(session, change).await;
+        }
         Ok(before_offsets) => {
             if !session.yes {
                 // Events that arrive during the prompt are not part of what the user confirms.
                 targets.extend(before_offsets.iter().map(|(at, to)| (*at, Start::Offset(*to))));
             }
-            confirm_loss(session, Change::TrimTopic { topic: name.clone(), before_offsets })
-                .await?;
+            let change = Change::TrimTopic { topic: name.clone(), before_offsets };
+            let summary = losses::confirm_loss(session, change).await?;
+            if session.yes {
+                output::notice(&format!("this {summary}"));
+            }
         }
         Err(failure) if failure.exit_code() == Exit::NotFound as u8 => return Err(failure),
         // Trimming must remain possible during an outage, and without permission to read.

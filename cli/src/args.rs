@@ -9,6 +9,7 @@ mod cluster;
 mod condition;
 mod consume;
 mod dead_letters;
+mod help;
 mod mirror;
 mod produce;
 mod queue;
@@ -48,10 +49,7 @@ pub(crate) use schema::{Schema, SchemaFile, SchemaImport};
 pub(crate) use transaction::{Transaction, TransactionFilterArgs};
 pub(crate) use tree::{command, output_format};
 
-/// Administer a Highwater cluster, and produce and consume events.
-///
-/// Exit codes: 0 success, 1 error, 2 usage error, 3 not found, 4 not allowed, 5 timed out, 6
-/// changes pending, 7 incompatible schema, 10 unhealthy.
+/// Administer a Highwater cluster, and publish and read events.
 #[derive(Debug, Parser)]
 #[command(name = "broker-cli", version = env!("HIGHWATER_BUILD"))]
 #[command(propagate_version = false, max_term_width = 100)]
@@ -68,7 +66,6 @@ pub(crate) const PROFILE_VARIABLE: &str = "HIGHWATER_PROFILE";
 
 /// Options that every subcommand accepts.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
     /// Broker addresses. Defaults to --profile, then HIGHWATER_SERVERS, then the default profile,
     /// then 127.0.0.1:7420. Use unix:DIR/admin.sock for a broker's admin socket, which gives full
@@ -92,7 +89,6 @@ pub(crate) struct Global {
 
 /// TLS files. Setting any of them enables TLS, as does an `https://` address.
 #[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Global options")]
 pub(crate) struct Tls {
     /// CA certificates to trust instead of the system's (PEM).
     #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_CA_FILE", value_parser = path_parser())]
@@ -107,7 +103,6 @@ pub(crate) struct Tls {
 
 /// The credentials that the CLI presents to brokers.
 #[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Global options")]
 pub(crate) struct Credentials {
     /// File containing an API key. Defaults to the key in HIGHWATER_API_KEY.
     #[arg(long, global = true, value_name = "FILE", value_parser = path_parser())]
@@ -134,18 +129,18 @@ pub(crate) enum Command {
     Topic(Topic),
     /// Publish events from standard input: lines, JSON or CSV.
     Produce(Produce),
-    /// Print the events of a topic, or take the messages of a queue.
+    /// Print the events of a topic, or take them from a queue.
     Consume(Consume),
     /// Inspect consumer groups, and reset or delete their committed offsets.
     #[command(subcommand)]
     Group(Group),
-    /// Create and inspect work queues, and retry, skip or redrive their messages.
+    /// Create and inspect work queues, and retry, skip or redrive their events.
     #[command(subcommand)]
     Queue(Queue),
     /// Inspect transactions, and abort an open one.
     #[command(subcommand)]
     Transaction(Transaction),
-    /// List and cancel the events that 'produce --at', '--delay', '--every' and '--cron' have scheduled.
+    /// List and cancel the events that `produce` has scheduled.
     #[command(subcommand)]
     Schedule(Schedule),
     /// Register, check, inspect and import schemas.
@@ -169,13 +164,16 @@ pub(crate) enum Command {
     /// List, watch and call registered services.
     #[command(subcommand)]
     Service(Service),
-    /// Create or update the topics, mirrors, queues, schedules, subjects, users, rules and quotas that files declare.
+    /// Create or update what YAML or JSON files declare, such as topics, queues and users.
+    ///
+    /// Files can also declare mirrors, schedules, subjects, rules, quotas, and the authorization
+    /// and balancing modes.
     ///
     /// In JSON, each step's `change` is add, alter or remove, and `preview` describes what it
     /// destroys. A step that removes a topic or lowers one of its limits also has
     /// `records_deleted`.
     Apply(Apply),
-    /// Print the topics, mirrors, queues, schedules, subjects, users, rules, quotas and authorization state for `apply`.
+    /// Print the cluster's topics, queues, users and other definitions, as a file for `apply`.
     Export,
     /// Back up and restore topics, queues, schemas and committed offsets.
     #[command(subcommand)]
@@ -208,7 +206,7 @@ pub(crate) struct Apply {
     /// Also remove resources that match the files' 'prune' patterns but are not declared in them.
     #[arg(long)]
     pub(crate) prune: bool,
-    /// When a queue's filter changes, discard the waiting messages that it does not match.
+    /// When a queue's filter changes, discard the waiting events that it does not match.
     #[arg(long)]
     pub(crate) discard_waiting: bool,
     /// Apply only the files' recurring schedules, for example after a failover.
@@ -401,7 +399,7 @@ pub(crate) enum Group {
         /// Also publish to a compacted topic, where a letter replaces any newer value of its key.
         #[arg(long)]
         republish: bool,
-        /// Also return selected letters that are not waiting. Their jobs may have succeeded.
+        /// Also return selected letters that are not waiting. Their events may have succeeded.
         #[arg(long, requires = "ranges")]
         again: bool,
     },
@@ -500,20 +498,6 @@ mod tests {
     #[test]
     fn command_line_definition_is_consistent() {
         command().debug_assert();
-    }
-
-    #[test]
-    fn help_lists_global_options_separately() {
-        let mut cli = command();
-        cli.build();
-        let consume = cli.find_subcommand_mut("consume").expect("a subcommand");
-        let help = consume.render_long_help().to_string();
-        let (own, global) = help.split_once("Global options:").expect("a heading");
-        assert!(own.contains("--follow") && own.contains("--rack"), "{help}");
-        for option in ["--server", "--ca-file", "--timeout", "--yes"] {
-            assert!(global.contains(option) && !own.contains(option), "{option}: {help}");
-        }
-        assert!(!global.contains("--group"), "{help}");
     }
 
     #[test]

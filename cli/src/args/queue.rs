@@ -24,7 +24,7 @@ pub(crate) enum Queue {
         /// The topic whose events the queue delivers.
         #[arg(long)]
         topic: String,
-        /// The first message to deliver: start, end, an offset, or @TIME. A position outside the log
+        /// The first event to deliver: start, end, an offset, or @TIME. A position outside the log
         /// means its nearer end.
         #[arg(long, value_name = "POSITION", default_value = "start", allow_hyphen_values = true)]
         from: Position,
@@ -34,7 +34,7 @@ pub(crate) enum Queue {
         #[command(flatten)]
         settings: SettingArgs,
     },
-    /// List the queues with their counts of messages.
+    /// List the queues with their event counts.
     List {
         /// Only the queues of this topic.
         #[arg(long)]
@@ -57,12 +57,12 @@ pub(crate) enum Queue {
         /// Reset a setting to its default; may be repeated.
         #[arg(long, value_name = "KEY")]
         unset: Vec<String>,
-        /// Discard the waiting messages that do not match --filter. By default they are kept, and
+        /// Discard the waiting events that do not match --filter. By default they are kept, and
         /// only new events must match.
         #[arg(long)]
         discard_waiting: bool,
     },
-    /// List or search the unfinished messages with their values, without delivering them.
+    /// List or search the unfinished events with their values, without delivering them.
     Messages {
         /// Queue name.
         name: String,
@@ -73,25 +73,25 @@ pub(crate) enum Queue {
         #[arg(short = 'n', long, default_value = "100")]
         count: NonZeroUsize,
     },
-    /// List the messages that were delivered but are not finished, with their last errors.
+    /// List the events that were delivered but are not finished, with their last errors.
     Stuck {
         /// Queue name.
         name: String,
         /// Only this partition.
         #[arg(short = 'p', long)]
         partition: Option<u32>,
-        /// Only messages in this state; may be repeated.
+        /// Only events in this state; may be repeated.
         #[arg(long = "state", value_name = "STATE", value_delimiter = ',', value_parser = state_parser())]
         states: Vec<MessageState>,
         /// List at most this many.
         #[arg(short = 'n', long)]
         count: Option<NonZeroUsize>,
     },
-    /// Move a queue: earlier messages count as acknowledged, and all others are delivered again.
+    /// Move a queue: earlier events count as acknowledged, and all others are delivered again.
     Seek {
         /// Queue name.
         name: String,
-        /// The first message to deliver: start, end, an offset, or @TIME. An offset before the log
+        /// The first event to deliver: start, end, an offset, or @TIME. An offset before the log
         /// means its start.
         #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
         to: Position,
@@ -102,17 +102,17 @@ pub(crate) enum Queue {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Deliver stuck, delayed or acknowledged messages again, with a full set of deliveries.
+    /// Deliver stuck, delayed or acknowledged events again, with a full set of deliveries.
     Retry(MessageArgs),
-    /// Acknowledge messages that no worker has finished.
+    /// Acknowledge events that no worker has finished.
     Skip(MessageArgs),
-    /// Discard the ready, delayed and stuck messages.
+    /// Discard the ready, delayed and stuck events.
     ///
-    /// Messages in flight, dead letters and the topic's events remain.
+    /// Events in flight and dead letters remain, and the topic is not changed.
     Purge {
         /// Queue name.
         name: String,
-        /// Only count the messages.
+        /// Only count the events.
         #[arg(long)]
         dry_run: bool,
     },
@@ -135,7 +135,7 @@ pub(crate) enum Queue {
         /// compacted topic, it replaces the newer value of its key.
         #[arg(long)]
         republish: bool,
-        /// Also return selected letters that are not waiting. Their jobs may have succeeded.
+        /// Also return selected letters that are not waiting. Their events may have succeeded.
         #[arg(long, requires = "ranges", conflicts_with = "filter")]
         again: bool,
     },
@@ -163,16 +163,16 @@ pub(crate) struct SettingArgs {
     /// header.region=eu OR key~vip'. Default: all events.
     #[arg(long)]
     filter: Option<String>,
-    /// One message in flight for each 'key' or each 'partition', or 'none' (the default).
+    /// One event in flight for each 'key' or each 'partition', or 'none' (the default).
     #[arg(long)]
     order: Option<String>,
-    /// How long a delivery or an extension locks a message. Default: 30s.
+    /// How long a delivery or an extension locks an event. Default: 30s.
     #[arg(long, value_name = "TIME")]
     lock: Option<String>,
     /// The limit of one delivery's lock, with all extensions. Default: 12h.
     #[arg(long, value_name = "TIME")]
     lock_max: Option<String>,
-    /// The number of deliveries after which a message has failed. Default: 10.
+    /// The number of deliveries after which an event has failed. Default: 10.
     #[arg(long, value_name = "COUNT")]
     max_deliveries: Option<String>,
     /// The delay after the first failed delivery, which then doubles. Default: 1s.
@@ -181,10 +181,10 @@ pub(crate) struct SettingArgs {
     /// The limit of that delay. Default: 10m.
     #[arg(long, value_name = "TIME")]
     backoff_max: Option<String>,
-    /// The most delivered, unfinished messages in each partition. Default: 10000.
+    /// The most delivered, unfinished events in each partition. Default: 10000.
     #[arg(long, value_name = "COUNT")]
     unacked_max: Option<String>,
-    /// What happens to a rejected or failed message: dead-letter (the default), keep or drop.
+    /// What happens to a rejected or failed event: dead-letter (the default), keep or drop.
     #[arg(long, value_name = "ACTION")]
     on_failure: Option<String>,
     /// The topic for dead letters. Default: NAME.dead-letter.
@@ -234,7 +234,7 @@ impl SettingArgs {
     }
 }
 
-/// The messages that `queue retry` and `queue skip` apply to.
+/// The events that `queue retry` and `queue skip` apply to.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("messages").required(true)))]
 pub(crate) struct MessageArgs {
@@ -243,10 +243,10 @@ pub(crate) struct MessageArgs {
     /// Only this partition. An offset needs it, unless the topic has one partition.
     #[arg(short = 'p', long)]
     pub(crate) partition: Option<u32>,
-    /// The message with this offset; may be repeated.
+    /// The event with this offset; may be repeated.
     #[arg(long = "offset", value_name = "OFFSET", group = "messages", value_delimiter = ',', value_parser = clap::value_parser!(i64).range(0..))]
     pub(crate) offsets: Vec<i64>,
-    /// Every message in the state 'stuck'.
+    /// Every event in the state 'stuck'.
     #[arg(long, group = "messages")]
     pub(crate) all: bool,
 }
@@ -254,14 +254,14 @@ pub(crate) struct MessageArgs {
 /// The options of `consume` for a queue.
 #[derive(Debug, Args)]
 pub(crate) struct ConsumeQueue {
-    /// Take the messages of this queue, and acknowledge each after printing it. Without --follow,
-    /// stop when no message is ready.
+    /// Take the events of this queue, and acknowledge each after printing it. Without --follow,
+    /// stop when no event is ready.
     #[arg(id = "queue", long = "queue", value_name = "NAME", conflicts_with_all = ["topic", "group", "partitions", "uncommitted", "from_beginning", "rack"])]
     pub(crate) name: Option<String>,
-    /// Reject each message instead, which dead-letters it.
+    /// Reject each event instead, which dead-letters it.
     #[arg(long, requires = "queue", conflicts_with_all = ["topic", "retry_after"])]
     pub(crate) reject: bool,
-    /// Count a failed delivery instead, and have each message delivered again after this time.
+    /// Count a failed delivery instead, and have each event delivered again after this time.
     #[arg(long, value_name = "TIME", requires = "queue", conflicts_with = "topic", value_parser = parse_retry_after)]
     pub(crate) retry_after: Option<Duration>,
 }

@@ -2,30 +2,35 @@
 
 use clap::{Arg, ArgMatches, Command, CommandFactory, value_parser};
 
-use super::Cli;
+use super::{Cli, help};
 use crate::output::Format;
 
 /// The ID of the `-o` option.
-pub(super) const OUTPUT: &str = "output_format";
+const OUTPUT: &str = "output_format";
 
 /// Returns the complete definition of the command line.
 pub(crate) fn command() -> Command {
-    complete(Cli::command())
+    let root = with_output(Cli::command(), output_option());
+    help::lay_out(root.mut_subcommands(complete))
 }
 
 fn complete(command: Command) -> Command {
-    with_alias(with_output(command)).mut_subcommands(complete)
+    with_alias(with_output(command, help::unlisted(output_option()))).mut_subcommands(complete)
 }
 
 /// Adds `-o`. It cannot be one of clap's global options, because `consume` defines its own, which
 /// also accepts a position.
-fn with_output(command: Command) -> Command {
-    if command.get_arguments().any(|argument| argument.get_short() == Some('o')) {
-        return command;
-    }
+fn with_output(command: Command, output: Arg) -> Command {
+    let has_own = command.get_arguments().any(|argument| argument.get_short() == Some('o'));
+    if has_own { command } else { command.arg(output) }
+}
+
+fn output_option() -> Arg {
     let output = Arg::new(OUTPUT).short('o').long("output").value_name("FORMAT");
-    let output = output.value_parser(value_parser!(Format));
-    command.arg(output.help("Output format").help_heading("Global options"))
+    output
+        .value_parser(value_parser!(Format))
+        .hide_possible_values(true)
+        .help("Output format: table, json or yaml")
 }
 
 fn with_alias(command: Command) -> Command {

@@ -2,11 +2,11 @@
 
 use std::str::FromStr;
 
+use highwater_client::shell::quote;
 use highwater_client::{Acl, AclOperation, AclResourceType, AdminError, Code};
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
-use crate::shell::quote;
 
 /// Matches any host or, as a literal name, every resource or user.
 pub(crate) const WILDCARD: &str = "*";

@@ -21,7 +21,6 @@ mod position;
 mod profile;
 mod repeated_keys;
 mod schema;
-mod shell;
 mod signals;
 mod template;
 mod tls;

@@ -15,6 +15,7 @@ use std::fmt;
 use highwater_client::inspection::LossPreview;
 use highwater_client::queue::{NewQueue, WaitingMessages};
 use highwater_client::schema::SettingsChange;
+use highwater_client::shell::printable;
 use highwater_client::{
     Acl, Deletion, NewSchedule, NewTopic, Quota, Right, Schedule, TopicListing, escape,
 };
@@ -28,7 +29,6 @@ use crate::args::BalanceMode;
 use crate::deletion::Loss;
 use crate::manifest::AuthSetting;
 use crate::output::{human_bytes, human_setting, or_dash};
-use crate::shell::printable;
 
 /// The kind of a step, printed as `+`, `~` or `-`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use highwater_client::position::PositionText;
 use highwater_client::{Start, duration, timestamp};
 
 use crate::env;
@@ -47,20 +48,22 @@ impl FromStr for Position {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match (text, text.parse::<i64>()) {
-            ("start" | "earliest" | "beginning", _) => Ok(Self::Start),
-            ("end" | "latest", _) => Ok(Self::End),
-            (_, Ok(offset @ 0..)) => Ok(Self::Offset(offset)),
-            (_, Ok(before)) => Ok(Self::BeforeEnd(before.saturating_neg())),
+        match PositionText::parse(text) {
+            PositionText::Start | PositionText::Other("earliest" | "beginning") => Ok(Self::Start),
+            PositionText::End | PositionText::Other("latest") => Ok(Self::End),
+            PositionText::Number(offset @ 0..) => Ok(Self::Offset(offset)),
+            PositionText::Number(before) => Ok(Self::BeforeEnd(before.saturating_neg())),
             _ if text.starts_with("--") => Err("the position is missing".to_owned()),
             // Only a number needs the `@` to be a time.
-            _ => match timestamp::parse(text, env::wall_ms()) {
-                Ok(time_ms) if text.parse::<f64>().is_err() => Ok(Self::TimeMs(time_ms)),
-                Err(error) if error.is_ambiguous() || text.contains(['@', '-']) => {
-                    Err(error.into())
+            PositionText::Time(_) | PositionText::Other(_) => {
+                match timestamp::parse(text, env::wall_ms()) {
+                    Ok(time_ms) if text.parse::<f64>().is_err() => Ok(Self::TimeMs(time_ms)),
+                    Err(error) if error.is_ambiguous() || text.contains(['@', '-']) => {
+                        Err(error.into())
+                    }
+                    _ => Err(format!("'{text}' is not one of start, end, OFFSET, -COUNT, @TIME")),
                 }
-                _ => Err(format!("'{text}' is not one of start, end, OFFSET, -COUNT, @TIME")),
-            },
+            }
         }
     }
 }

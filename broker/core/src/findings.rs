@@ -4,11 +4,11 @@ mod board;
 mod count;
 mod kinds;
 
-use std::borrow::Cow;
 use std::fmt::Display;
 
 pub use board::FindingBoard;
 pub use count::Count;
+use highwater_wire::shell;
 pub use highwater_wire::v1::FindingSeverity as Severity;
 use highwater_wire::v1::{self, RemedyAction};
 pub use kinds::Kind;
@@ -150,7 +150,7 @@ impl Finding {
             (false, true) => " -- ",
             (false, false) => " ",
         };
-        self.message.command = format!("broker-cli {subcommand}{separator}{}", shell_quote(name));
+        self.message.command = format!("broker-cli {subcommand}{separator}{}", shell::quote(name));
         self
     }
 
@@ -191,15 +191,6 @@ pub(crate) fn list_topics(topics: &[String], name: impl Fn(&str) -> String) -> S
 /// Sorts by kind, and then by descending count.
 pub fn sort(findings: &mut [Finding]) {
     findings.sort_by_key(|it| (it.kind, std::cmp::Reverse(it.message.count)));
-}
-
-/// Quotes a name, so that a command that contains it can be pasted into a shell.
-pub fn shell_quote(name: &str) -> Cow<'_, str> {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-:/@".contains(it);
-    match !name.is_empty() && name.chars().all(is_plain) {
-        true => name.into(),
-        false => format!("'{}'", name.replace('\'', r"'\''")).into(),
-    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `acl add`, `acl list` and `acl remove`, and `auth explain` for a single operation or host.
 
+use highwater_client::shell::printable;
 use highwater_client::{self as client, AclCheck, AclOperation, AclResourceType, Admin};
 
 use super::Session;
@@ -7,7 +8,6 @@ use crate::acl::{self, AclEntry};
 use crate::args::{Acl, RightArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, table};
-use crate::shell::printable;
 use crate::views::ExplanationView;
 
 pub(crate) async fn run(session: &Session, subcommand: Acl) -> Result<(), Failure> {

@@ -7,6 +7,7 @@ mod subjects;
 use std::collections::BTreeSet;
 
 use highwater_client::schema::Compatibility;
+use highwater_client::shell::printable;
 use highwater_client::{Auth, Client, Quota, Right};
 
 use super::Session;
@@ -24,7 +25,6 @@ use crate::manifest::{
 };
 use crate::output::{self, Format, notice};
 use crate::plan::AccessState;
-use crate::shell::printable;
 
 pub(crate) async fn run(session: &Session) -> Result<(), Failure> {
     let manifest = read(session, &session.connect().await?).await?;

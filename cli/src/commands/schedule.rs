@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::num::NonZeroUsize;
 
 use futures::stream::{self, StreamExt};
+use highwater_client::shell::quote;
 use highwater_client::views::record::Text;
 use highwater_client::views::schedule::ScheduleView;
 use highwater_client::{Admin, Record, ScheduleFilter, ScheduleState, escape, reason};
@@ -14,7 +15,6 @@ use crate::args::Schedule;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, notice, or_dash, table};
 use crate::position::Timestamp;
-use crate::shell::quote;
 use crate::views::Content;
 
 /// The largest page that brokers return.

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_client::shell::printable;
 use highwater_client::{Acl, Auth, Right, User};
 
 use super::{Action, Change, Password, Step};
 use crate::acl::{self, GROUP_PREFIX, WILDCARD, is_plain_user_name, principal_of, user_of};
 use crate::failure::Failure;
 use crate::manifest::{AuthSetting, Manifest, UserEntry, matches_any};
-use crate::shell::printable;
 
 /// The users and rules of a cluster.
 #[derive(Debug)]

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use highwater_client::schema::{
     Compatibility, Definition, Guid, Mode, Reference, SchemaVersion, Settings,
 };
+use highwater_client::shell::printable;
 use highwater_schemas::Schema;
 
 use super::{Action, Change, Step};
@@ -18,7 +19,6 @@ use crate::manifest::{
 use crate::output::count;
 use crate::schema::import_plan::is_same;
 use crate::schema::{REGISTRY, Slot, Snapshot, change_to, metadata_of};
-use crate::shell::printable;
 
 /// The registration of one version.
 #[derive(Debug)]

@@ -33,6 +33,8 @@ mod mirror;
 pub mod partitioner;
 pub mod pem;
 pub mod permission;
+#[doc(hidden)]
+pub mod position;
 pub mod pubsub;
 #[doc(hidden)]
 pub mod quantity;
@@ -42,6 +44,8 @@ mod remote;
 pub mod responder;
 pub mod schedule;
 pub mod schema;
+#[doc(hidden)]
+pub mod shell;
 pub mod stall;
 #[doc(hidden)]
 pub mod timestamp;

@@ -1,5 +1,6 @@
 //! Parses and formats positions in a topic: `start`, `end`, an offset, `@TIME`, or a cursor.
 
+use highwater_wire::position::PositionText;
 use highwater_wire::timestamp;
 use highwater_wire::v1::Position;
 use highwater_wire::v1::position::{At, End, Start};
@@ -60,14 +61,14 @@ pub(super) fn parse_position(
     text: &str,
     now_ms: i64,
 ) -> Result<Option<Position>, HttpError> {
-    if let Some(time) = text.strip_prefix('@') {
-        let time_ms = parse_time(time, now_ms).map_err(|why| HttpError::invalid(field, why))?;
-        return Ok(Some(at_time(time_ms)));
-    }
-    Ok(match text {
-        "start" => Some(start()),
-        "end" => Some(end()),
-        _ => text.parse().ok().filter(|number| *number >= 0).map(offset),
+    Ok(match PositionText::parse(text) {
+        PositionText::Start => Some(start()),
+        PositionText::End => Some(end()),
+        PositionText::Number(number @ 0..) => Some(offset(number)),
+        PositionText::Time(time) => {
+            Some(at_time(parse_time(time, now_ms).map_err(|why| HttpError::invalid(field, why))?))
+        }
+        PositionText::Number(_) | PositionText::Other(_) => None,
     })
 }
 

@@ -1,6 +1,7 @@
 //! Summarizes every topic in tiered storage, without a cluster.
 
 use futures::stream::{self, StreamExt, TryStreamExt};
+use highwater_client::shell;
 use highwater_remote::inventory::{self, History, StoredPartition};
 use serde::Serialize;
 
@@ -98,7 +99,7 @@ fn summarize(remote: &Remote, topic: &StoredTopic, options: &str) -> Option<List
             (_, 1) => " --history 1".to_owned(),
             _ => format!(" --history {history} --as '{{topic}}-history-{history}'"),
         };
-        let (name, url, id) = (shell_word(name), shell_word(url), shell_word(id));
+        let (name, url, id) = (shell::quote(name), shell::quote(url), shell::quote(id));
         format!("broker-cli topic restore {name} --from {url} --id {id}{choice}{skip}{options}")
     };
     let commands = (1..=histories).filter_map(|history| Some(command(name.as_deref()?, history)));
@@ -137,12 +138,4 @@ fn missing_objects(number: u32, partition: &StoredPartition, history: &History) 
         first.base_offset,
         last.end_offset - 1
     ))
-}
-
-/// Quotes text from the store, so that a pasted command takes it as one argument.
-fn shell_word(text: &str) -> String {
-    match text.chars().all(|it| it.is_ascii_alphanumeric() || "._-/:".contains(it)) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', "'\\''")),
-    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_client::shell::{printable, quote};
 use highwater_client::{Acl, AclCheck, AclDecision, AclOperation, AclResourceType};
 use serde::Serialize;
 
@@ -9,7 +10,6 @@ use super::tally::{Occurrences, Tally, UnauthenticatedClient};
 use crate::acl::{self, AclEntry, WILDCARD, is_plain_user_name, user_of};
 use crate::output::{or_dash, table};
 use crate::position::Timestamp;
-use crate::shell::{printable, quote};
 
 /// The output of `auth missing`.
 #[derive(Debug, Serialize)]

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_client::shell::printable;
 use highwater_client::{Acl, AclCheck, AclOperation, AclResourceType};
 use serde::{Deserialize, Serialize};
 
 use crate::acl::principal_of;
-use crate::shell::printable;
 
 /// The maximum number of distinct entries in each list.
 const ENTRIES_MAX: usize = 100_000;

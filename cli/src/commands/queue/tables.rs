@@ -2,11 +2,11 @@
 
 use highwater_client::escape;
 use highwater_client::queue::QueueState;
+use highwater_client::shell::quote;
 use highwater_client::views::queue::{BrowsedMessageView, CountsView, StuckMessageView};
 
 use crate::output::{self, human_duration_ms, or_dash, or_unknown, table};
 use crate::position::Timestamp;
-use crate::shell::quote;
 use crate::views::{
     AgedView, QueueDescriptionView, QueueListView, QueuePartitionView, preview_cell,
 };

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_wire::internal::RightImage;
+use highwater_wire::shell;
 use highwater_wire::v1::AuthState;
 
 use super::Authorizer;
@@ -14,7 +15,6 @@ use super::topics::audited_operation;
 use crate::access::rights::{self, Operation};
 use crate::access::{Access, AuthMethod, Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::findings::shell_quote;
 use crate::internal_topics::is_internal;
 use crate::service::producers::ProducerCounters;
 
@@ -275,14 +275,14 @@ fn denial(
         }
         None => {
             let target = match resource {
-                Resource::Topic(name) => format!("topic {}", shell_quote(name)),
-                Resource::Group(name) => format!("group {}", shell_quote(name)),
-                Resource::Transaction(name) => format!("transaction {}", shell_quote(name)),
-                Resource::Queue(name) => format!("queue {}", shell_quote(name)),
-                Resource::Subject(name) => format!("subject {}", shell_quote(name)),
+                Resource::Topic(name) => format!("topic {}", shell::quote(name)),
+                Resource::Group(name) => format!("group {}", shell::quote(name)),
+                Resource::Transaction(name) => format!("transaction {}", shell::quote(name)),
+                Resource::Queue(name) => format!("queue {}", shell::quote(name)),
+                Resource::Subject(name) => format!("subject {}", shell::quote(name)),
                 Resource::Cluster => "cluster".to_owned(),
             };
-            let user = shell_quote(principal.name());
+            let user = shell::quote(principal.name());
             format!(
                 "An administrator can grant it: broker-cli user may {user} {permission} {target}"
             )

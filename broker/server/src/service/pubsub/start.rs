@@ -1,5 +1,6 @@
 //! Parses where a subscription or an unnamed stream begins.
 
+use highwater_wire::position::PositionText;
 use highwater_wire::v1::position::{At, End, Start};
 use highwater_wire::{timestamp, v1};
 
@@ -18,10 +19,10 @@ pub(super) fn parse_start(
     text: &str,
     now_ms: i64,
 ) -> Result<Option<StartPosition>, BrokerError> {
-    let at = match text {
-        "" => return Ok(None),
-        "start" => At::Start(Start {}),
-        "end" => At::End(End {}),
+    let at = match PositionText::parse(text) {
+        PositionText::Other("") => return Ok(None),
+        PositionText::Start => At::Start(Start {}),
+        PositionText::End => At::End(End {}),
         _ if Cursor::resembles(text) => {
             let why =
                 "is not a valid cursor: pass the whole text of a response's cursor, unchanged";
@@ -31,20 +32,23 @@ pub(super) fn parse_start(
         _ if text.chars().count() > QUOTED_CHARS_MAX => {
             return Err(invalid("start", "must be start, end, a time or a cursor"));
         }
-        _ => match timestamp::parse(text.strip_prefix('@').unwrap_or(text), now_ms) {
-            // It would mean the end, so a mistyped year would skip every stored event.
-            Ok(time_ms) if time_ms > now_ms.saturating_add(CLOCK_SKEW_MS_MAX) => {
-                let why = format!("{} is in the future; use end", timestamp::rfc3339(time_ms));
-                return Err(invalid("start", why));
-            }
-            Ok(time_ms) => At::TimestampMs(time_ms),
-            Err(error) => {
-                let why = format!("must be start, end, a cursor or a time: {error}");
-                return Err(invalid("start", why));
-            }
-        },
+        PositionText::Time(time) => parse_time(time, now_ms)?,
+        // This API has no offsets.
+        PositionText::Number(_) | PositionText::Other(_) => parse_time(text, now_ms)?,
     };
     Ok(Some(StartPosition::At(v1::Position { at: Some(at) })))
+}
+
+fn parse_time(text: &str, now_ms: i64) -> Result<At, BrokerError> {
+    let why = match timestamp::parse(text, now_ms) {
+        // It would mean the end, so a mistyped year would skip every stored event.
+        Ok(time_ms) if time_ms > now_ms.saturating_add(CLOCK_SKEW_MS_MAX) => {
+            format!("{} is in the future; use end", timestamp::rfc3339(time_ms))
+        }
+        Ok(time_ms) => return Ok(At::TimestampMs(time_ms)),
+        Err(error) => format!("must be start, end, a cursor or a time: {error}"),
+    };
+    Err(invalid("start", why))
 }
 
 #[cfg(test)]

@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use highwater_wire::shell;
 use highwater_wire::v1::{self, TransactionState};
 
 use super::TransactionService;
 use crate::access::{Principal, Resource};
 use crate::error::BrokerError;
-use crate::findings::shell_quote;
 use crate::service::partitions::backlog::RESPONSE_TIMEOUT;
 use crate::transactions::{PAGE_MAX, UNFINISHED_STATES};
 
@@ -102,7 +102,7 @@ fn notice(transaction: &v1::TransactionDescription, is_visible: bool) -> String 
         (TransactionState::Ongoing, true) => format!(
             "it times out at {timeout_s} s, or abort it now: broker-cli transaction abort {}{}",
             if name.starts_with('-') { "-- " } else { "" },
-            shell_quote(name)
+            shell::quote(name)
         ),
         (TransactionState::Ongoing, false) => format!("it times out at {timeout_s} s"),
         _ => "it has ended, but a partition has not stored the outcome yet".to_owned(),

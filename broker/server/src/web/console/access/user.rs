@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use highwater_wire::duration;
 use highwater_wire::permission::ResourceType;
+use highwater_wire::shell;
 use highwater_wire::v1;
 use maud::{Markup, html};
 
@@ -19,7 +20,7 @@ use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::Column::Text;
 use crate::web::console::ui::form::Form;
-use crate::web::console::ui::text::{shell_quote, timestamp, url_encode};
+use crate::web::console::ui::text::{timestamp, url_encode};
 use crate::web::console::{command, head, redirect, table};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -94,7 +95,7 @@ fn render(web: &Web, caller: &Caller, name: &str, form: &Form<'_>) -> Result<Res
                 (permission_fields(form))
                 button name="do" value="give" { "Grant permission" }
             }
-            (command(&format!("broker-cli user may {} publish topic orders", shell_quote(name))))
+            (command(&format!("broker-cli user may {} publish topic orders", shell::quote(name))))
         }
         h2 { "API keys" }
         @if user.keys.is_empty() { p.none { "none" } } @else { (table("Keys", keys(&user, may_change))) }

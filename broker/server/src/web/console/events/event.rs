@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use highwater_filter::{Filter, Part};
 use highwater_schemas::{SchemaType, Unions};
+use highwater_wire::shell;
 use highwater_wire::v1;
 use maud::{Markup, html};
 use prost::Message;
@@ -26,7 +27,7 @@ use crate::web::console::queues::dead_letters::{self, LetterState, Origin};
 use crate::web::console::queues::requeue;
 use crate::web::console::ui::arguments::read_search;
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::{excerpt, shell_quote, timestamp, url_encode};
+use crate::web::console::ui::text::{excerpt, timestamp, url_encode};
 use crate::web::console::{PageResult, command, head, redirect, table};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -209,7 +210,7 @@ fn headers(partition: u32, record: &v1::FetchedRecord, filter: &Filter) -> Marku
 }
 
 fn publish_again_form(topic: &str, partition: u32, offset: i64, edit: Markup) -> Markup {
-    let name = shell_quote(topic);
+    let name = shell::quote(topic);
     html! {
         section {
             h2 { "Publish it again" }

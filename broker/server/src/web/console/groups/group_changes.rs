@@ -8,6 +8,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use highwater_wire::shell;
 use highwater_wire::v1;
 use maud::{Markup, html};
 
@@ -19,7 +20,7 @@ use crate::web::console::Column::{Number, Text};
 use crate::web::console::cluster::findings;
 use crate::web::console::ui::arguments::{OFFSETS, check_topic_id, format_offsets, read_offsets};
 use crate::web::console::ui::form::{Confirmation, Form, confirm};
-use crate::web::console::ui::text::{count, number, number_if_known, rfc3339, shell_quote};
+use crate::web::console::ui::text::{count, number, number_if_known, rfc3339};
 use crate::web::console::ui::typed_time;
 use crate::web::console::{PageResult, command, head, redirect, table};
 use crate::web::http_error::HttpError;
@@ -60,7 +61,7 @@ fn reset_form(form: &Form<'_>, group: &str, topics: &BTreeSet<&str>) -> Markup {
             (form.alert())
             button { "Preview the reset" }
         }
-        (command(&format!("broker-cli group reset-offsets {} --to start", shell_quote(group))))
+        (command(&format!("broker-cli group reset-offsets {} --to start", shell::quote(group))))
     }
 }
 
@@ -180,9 +181,9 @@ pub(in crate::web) async fn preview_reset(
             div.question { (confirm(&question)) }
             (command(&format!(
                 "broker-cli group reset-offsets {} --topic {} --to {} --execute",
-                shell_quote(&group),
-                shell_quote(topic),
-                shell_quote(to)
+                shell::quote(&group),
+                shell::quote(topic),
+                shell::quote(to)
             )))
         }
     };
@@ -319,7 +320,7 @@ pub(in crate::web) async fn preview_deletion(
                 }
             } @else if web.may(&caller, Action::DeleteGroup(&group)) {
                 (confirm(&question))
-                (command(&format!("broker-cli group delete {}", shell_quote(&group))))
+                (command(&format!("broker-cli group delete {}", shell::quote(&group))))
             } @else {
                 p.notice role="status" { "You may not delete this group here." }
             }

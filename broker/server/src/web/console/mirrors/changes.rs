@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use highwater_wire::shell;
 use highwater_wire::v1;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -15,7 +16,7 @@ use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::ui::form::{CONFIRMED, Form};
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::{UNKNOWN, number, shell_quote, timestamp};
+use crate::web::console::ui::text::{UNKNOWN, number, timestamp};
 use crate::web::console::{command, redirect};
 use crate::web::http_error::HttpError;
 
@@ -156,7 +157,7 @@ fn render(
                     a.button href=(back) { "Go back" }
                 }
             }
-            (command(&format!("broker-cli mirror {subcommand} {}{options}", shell_quote(name))))
+            (command(&format!("broker-cli mirror {subcommand} {}{options}", shell::quote(name))))
         } @else {
             p.notice { "You may not change this mirror here." }
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::Uri;
 use highwater_wire::quantity::format_duration;
+use highwater_wire::shell;
 use highwater_wire::v1::{self, MirroredTopicState};
 use maud::{Markup, html};
 
@@ -17,7 +18,7 @@ use crate::web::caller::{Caller, PathParams};
 use crate::web::console::Column::{Number, Text};
 use crate::web::console::ui::parts::{self, Tone, badge};
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::{UNKNOWN, number, shell_quote, timestamp};
+use crate::web::console::ui::text::{UNKNOWN, number, timestamp};
 use crate::web::console::{PageResult, command, head, pages, select_page, table};
 use crate::web::parameters::Parameters;
 
@@ -66,7 +67,7 @@ pub(super) async fn show(
             @if verified.is_none() { (problems(&mirror, false)) }
             p.none { "A mirror never copies users, permissions, pending schedules, fences or idempotency keys." }
         }
-        (command(&format!("broker-cli mirror describe {}", shell_quote(&name))))
+        (command(&format!("broker-cli mirror describe {}", shell::quote(&name))))
     };
     Ok(web.page(&caller, "/mirrors", &name, main))
 }

@@ -1,7 +1,8 @@
 //! The form field that selects topics by pattern.
 
+use highwater_wire::shell;
+
 use crate::web::console::ui::form::{Field, Form};
-use crate::web::console::ui::text::shell_quote;
 use crate::web::parameters::Parameters;
 
 pub(super) const FIELD: &str = "topics";
@@ -19,5 +20,5 @@ pub(super) fn read(fields: &Parameters) -> Vec<String> {
 
 /// Formats patterns as options of `broker-cli mirror`.
 pub(super) fn options(patterns: &[String]) -> String {
-    patterns.iter().map(|it| format!(" --topics {}", shell_quote(it))).collect()
+    patterns.iter().map(|it| format!(" --topics {}", shell::quote(it))).collect()
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use highwater_wire::shell;
 use highwater_wire::v1;
 use highwater_wire::v1::preview_loss_request::Change;
 use maud::html;
@@ -15,7 +16,6 @@ use crate::web::console::cluster::findings;
 use crate::web::console::ui::arguments::{OFFSETS, format_offsets, read_offsets};
 use crate::web::console::ui::form::{Confirmation, confirm};
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::shell_quote;
 use crate::web::console::{PageResult, command, redirect};
 use crate::web::http_error::HttpError;
 
@@ -48,7 +48,7 @@ pub(super) async fn ask_to_purge(
     };
     let content = html! {
         @if plan.count == 0 { p.notice { "There is nothing to purge." } } @else { (confirm(&question)) }
-        (command(&format!("broker-cli queue purge {}", shell_quote(&name))))
+        (command(&format!("broker-cli queue purge {}", shell::quote(&name))))
     };
     Ok(frame::task(&web, &caller, &name, "Purge the queue", content))
 }
@@ -91,7 +91,7 @@ pub(super) async fn ask_to_delete(
     };
     let content = html! {
         (confirm(&question))
-        (command(&format!("broker-cli queue delete {}", shell_quote(&name))))
+        (command(&format!("broker-cli queue delete {}", shell::quote(&name))))
     };
     Ok(frame::task(&web, &caller, &name, "Delete the queue", content))
 }

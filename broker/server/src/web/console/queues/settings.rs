@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
+use highwater_wire::shell;
 use highwater_wire::v1;
 use highwater_wire::v1::loss_service_preview_request::Change;
 use maud::{Markup, html};
@@ -16,7 +17,6 @@ use crate::service::{KEPT_FILTERS_LEVEL, QueueSettings};
 use crate::web::api::query;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::ui::form::{CONFIRMED, Form, INITIAL};
-use crate::web::console::ui::text::shell_quote;
 use crate::web::console::ui::{parts, paths};
 use crate::web::console::{command, done, redirect};
 use crate::web::http_error::HttpError;
@@ -247,7 +247,7 @@ fn render(
                 (sections(form, &queue.name, &queue.overrides))
                 button { "Save settings" }
             }
-            (command(&format!("broker-cli queue alter {} --lock 1m --unset backoff", shell_quote(&queue.name))))
+            (command(&format!("broker-cli queue alter {} --lock 1m --unset backoff", shell::quote(&queue.name))))
         } @else {
             (form.alert())
             (parts::properties(&Vec::from_iter(settings().map(|it| (it.1, html! { (frame::setting(queue, it.0)) })))))

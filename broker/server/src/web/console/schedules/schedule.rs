@@ -7,6 +7,7 @@ use axum::http::Uri;
 use axum::response::Response;
 use highwater_filter::{Filter, Part};
 use highwater_wire::schedule::{describe_recurrence, state_name};
+use highwater_wire::shell;
 use highwater_wire::v1::{self, ScheduleState};
 use maud::{Markup, html};
 
@@ -18,7 +19,7 @@ use crate::web::console::events::{decoded, payload};
 use crate::web::console::ui::form::{Confirmation, confirm};
 use crate::web::console::ui::parts::{self, Tone, badge};
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::{duration, excerpt, shell_quote, timestamp, url_encode};
+use crate::web::console::ui::text::{duration, excerpt, timestamp, url_encode};
 use crate::web::console::{PageResult, command, redirect};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -104,7 +105,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, uri: Uri) 
         @if let Some(event) = &detail.event { (contents(event)) }
         @else if web.may(&caller, Action::Consume(&schedule.topic)) { p.none { "The schedule no longer holds its event." } }
         @else { p.notice { "Reading the event needs the permission " code { "consume topic " (schedule.topic) } "." } }
-        (command(&format!("broker-cli schedule describe {}", shell_quote(&schedule.id))))
+        (command(&format!("broker-cli schedule describe {}", shell::quote(&schedule.id))))
     };
     Ok(web.page(&caller, "/schedules", &schedule.id, main))
 }
@@ -159,7 +160,7 @@ pub(super) async fn ask_to_cancel(
         h1 { "Cancel the schedule" }
         @if is_cancellable(&schedule, recurring.is_some()) { (confirm(&question)) }
         @else { p.notice { "The schedule is already " (state_name(schedule.state())) "." } }
-        (command(&format!("broker-cli schedule cancel {}", shell_quote(&schedule.id))))
+        (command(&format!("broker-cli schedule cancel {}", shell::quote(&schedule.id))))
     };
     Ok(web.page(&caller, "/schedules", "Cancel the schedule", main))
 }

@@ -3,6 +3,7 @@
 //! An option's value is [`NONE`], or a selector that a space and a Protobuf message may follow.
 
 use highwater_schemas::selector::Selector;
+use highwater_wire::shell;
 use highwater_wire::v1;
 use maud::{Markup, html};
 
@@ -11,7 +12,6 @@ use crate::service::{RecordPart, SchemaChoice};
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::console::ui::form::Form;
-use crate::web::console::ui::text::shell_quote;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
@@ -125,9 +125,9 @@ impl SchemaOptions {
         let mut flags = Vec::new();
         for part in RecordPart::BOTH {
             let Some((selector, message)) = self.chosen(part, fields).map(split) else { continue };
-            flags.push(format!(" --{}-schema {}", part.name(), shell_quote(selector)));
+            flags.push(format!(" --{}-schema {}", part.name(), shell::quote(selector)));
             flags.extend(
-                message.map(|it| format!(" --{}-message {}", part.name(), shell_quote(it))),
+                message.map(|it| format!(" --{}-message {}", part.name(), shell::quote(it))),
             );
         }
         flags.concat()

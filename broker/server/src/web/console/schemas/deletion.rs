@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
+use highwater_wire::shell;
 use highwater_wire::v1::SchemaServiceDeleteRequest as Deletion;
 use highwater_wire::v1::schema_service_list_versions_request::Filter;
 use maud::{Markup, html};
@@ -15,7 +16,7 @@ use crate::web::api::query;
 use crate::web::caller::Caller;
 use crate::web::console::ui::form::{CONFIRMED, Confirmation, confirm};
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::{number, shell_quote, url_encode};
+use crate::web::console::ui::text::{number, url_encode};
 use crate::web::console::{PageResult, command, redirect};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -89,7 +90,7 @@ pub(in crate::web) async fn ask(
             button: &title,
             cancel: &paths::subject(subject),
         }))
-        (command(&format!("broker-cli schema delete {}{option}{flag}", shell_quote(subject))))
+        (command(&format!("broker-cli schema delete {}{option}{flag}", shell::quote(subject))))
     };
     Ok(web.page(&caller, "/schemas", &title, main))
 }

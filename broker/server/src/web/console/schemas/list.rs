@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::Uri;
+use highwater_wire::shell;
 use highwater_wire::v1::{self, DeletedFilter};
 use maud::{Markup, html};
 
@@ -19,7 +20,7 @@ use crate::web::caller::Caller;
 use crate::web::console::Column::{Number, Text};
 use crate::web::console::ui::form::Form;
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::{number, shell_quote, url_encode};
+use crate::web::console::ui::text::{number, url_encode};
 use crate::web::console::{PageResult, command, head, table};
 use crate::web::http_error::required;
 use crate::web::parameters::Parameters;
@@ -110,7 +111,7 @@ fn getting_started(finding: &str, subject: &str) -> Markup {
             (finding) " With a registered Avro, Protobuf or JSON schema, the console shows events as JSON and searches their fields. "
             "Set your serializers' " code { "schema.registry.url" } " to the broker's schema listener (port 8081 by default), or register a file."
         }
-        (command(&format!("broker-cli schema register {} FILE", shell_quote(subject))))
+        (command(&format!("broker-cli schema register {} FILE", shell::quote(subject))))
     }
 }
 

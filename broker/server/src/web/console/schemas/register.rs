@@ -7,6 +7,7 @@ use axum::http::Uri;
 use axum::response::{Html, Response};
 use highwater_schemas::selector::parse_reference;
 use highwater_wire::schema::LATEST_VERSION;
+use highwater_wire::shell;
 use highwater_wire::v1;
 use maud::{Markup, html};
 
@@ -19,7 +20,7 @@ use crate::web::api::query;
 use crate::web::caller::Caller;
 use crate::web::console::ui::form::Form;
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::{shell_quote, url_encode};
+use crate::web::console::ui::text::url_encode;
 use crate::web::console::{PageResult, command, redirect};
 use crate::web::http_error::{HttpError, required};
 use crate::web::parameters::Parameters;
@@ -68,7 +69,7 @@ fn page(
     };
     let (title, verb) =
         if may_register { ("Register a schema", "register") } else { ("Check a schema", "check") };
-    let name = shell_quote(if subject.is_empty() { "SUBJECT" } else { subject });
+    let name = shell::quote(if subject.is_empty() { "SUBJECT" } else { subject });
     let main = html! {
         p.crumbs { a href="/schemas" { "Schemas" } }
         h1 { (title) }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::Response;
+use highwater_wire::shell;
 use highwater_wire::v1::{self, CompatibilityLevel, SchemaMode};
 use maud::html;
 
@@ -13,7 +14,7 @@ use crate::web::api::query;
 use crate::web::caller::Caller;
 use crate::web::console::ui::form::{Form, INITIAL};
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::{shell_quote, url_encode};
+use crate::web::console::ui::text::url_encode;
 use crate::web::console::{PageResult, command, redirect};
 use crate::web::http_error::{HttpError, required};
 use crate::web::parameters::Parameters;
@@ -73,7 +74,7 @@ async fn page(
     let mode_hint = format!("{} applies now.", effective.mode().name());
     let (title, argument) = match subject {
         "" => ("Registry settings", String::new()),
-        _ => ("Subject settings", format!(" {}", shell_quote(subject))),
+        _ => ("Subject settings", format!(" {}", shell::quote(subject))),
     };
     let form = Form::submitted(fields, error);
     let main = html! {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::Uri;
 use highwater_wire::schema::LATEST_VERSION;
+use highwater_wire::shell;
 use highwater_wire::v1;
 use highwater_wire::v1::schema_service_list_versions_request::Filter;
 use maud::{Markup, html};
@@ -19,7 +20,7 @@ use crate::web::api::query;
 use crate::web::caller::Caller;
 use crate::web::console::Column::Text;
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::{number, shell_quote};
+use crate::web::console::ui::text::number;
 use crate::web::console::{PageResult, command, head, pages, select_page, table};
 use crate::web::http_error::{HttpError, required};
 use crate::web::parameters::Parameters;
@@ -120,7 +121,7 @@ fn version_details(shown: &v1::SchemaVersion, previous: Option<&v1::SchemaVersio
         }
         (FormattedText::of_schema(definition).render())
         @if !shown.is_deleted {
-            (command(&format!("broker-cli schema get {} --version {}", shell_quote(&shown.subject), shown.version)))
+            (command(&format!("broker-cli schema get {} --version {}", shell::quote(&shown.subject), shown.version)))
         }
         @if !definition.metadata.is_empty() {
             h2 { "Metadata" }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use highwater_wire::shell;
 use highwater_wire::v1;
 use highwater_wire::v1::preview_loss_request::Change;
 use maud::{Markup, html};
@@ -18,7 +19,7 @@ use crate::web::console::Column::{Number, Text};
 use crate::web::console::cluster::findings;
 use crate::web::console::ui::arguments::{OFFSETS, check_topic_id, format_offsets, read_offsets};
 use crate::web::console::ui::form::{CONFIRMED, Confirmation, Form, confirm};
-use crate::web::console::ui::text::{number, shell_quote};
+use crate::web::console::ui::text::number;
 use crate::web::console::ui::{paths, typed_time};
 use crate::web::console::{PageResult, command, head, redirect, table};
 use crate::web::http_error::HttpError;
@@ -172,7 +173,7 @@ pub(in crate::web) async fn ask_to_delete(
             button: "Delete topic",
             cancel: &Tab::SETTINGS.path(&topic),
         }))
-        (command(&format!("broker-cli topic delete {}", shell_quote(&topic))))
+        (command(&format!("broker-cli topic delete {}", shell::quote(&topic))))
     };
     Ok(web.topic_task(&caller, &topic, &format!("Delete {topic}?"), content))
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
+use highwater_wire::shell;
 use highwater_wire::v1;
 use maud::{Markup, html};
 
@@ -15,7 +16,7 @@ use crate::web::caller::{Caller, PathParams};
 use crate::web::console::Column::{Number, Text};
 use crate::web::console::ui::form::{CONFIRMED, Confirmation, Form, confirm};
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::{UNKNOWN, count, number, number_if_known, shell_quote, size};
+use crate::web::console::ui::text::{UNKNOWN, count, number, number_if_known, size};
 use crate::web::console::{command, done, head, redirect, table};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -224,7 +225,7 @@ async fn try_add(
             button: "Add partitions",
             cancel: &tab,
         }))
-        (command(&format!("broker-cli topic alter {} --partitions {partitions}", shell_quote(topic))))
+        (command(&format!("broker-cli topic alter {} --partitions {partitions}", shell::quote(topic))))
     };
     let title = format!("Grow {topic} from {current} to {partitions} partitions?");
     Ok(web.topic_task(caller, topic, &title, content).into_response())
@@ -281,7 +282,7 @@ async fn try_replicate(
             button: "Change replication",
             cancel: &tab,
         }))
-        (command(&format!("broker-cli topic alter {} --replication-factor {factor}", shell_quote(topic))))
+        (command(&format!("broker-cli topic alter {} --replication-factor {factor}", shell::quote(topic))))
     };
     let title = format!("Change the replication factor of {topic} from {current} to {factor}?");
     Ok(web.topic_task(caller, topic, &title, content).into_response())

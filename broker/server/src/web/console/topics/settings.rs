@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use highwater_wire::quantity::Quantity;
+use highwater_wire::shell;
 use highwater_wire::v1;
 use maud::{Markup, html};
 
@@ -20,7 +21,6 @@ use crate::web::console::cluster::findings;
 use crate::web::console::ui::arguments::check_topic_id;
 use crate::web::console::ui::form::{CONFIRMED, Confirmation, Form, INITIAL, confirm};
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::shell_quote;
 use crate::web::console::ui::units::{self, UNLIMITED};
 use crate::web::console::{command, done, head, redirect, table};
 use crate::web::http_error::HttpError;
@@ -320,7 +320,7 @@ async fn change(
     let set = request
         .set
         .iter()
-        .map(|(key, value)| format!(" -c {}", shell_quote(&format!("{key}={value}"))));
+        .map(|(key, value)| format!(" -c {}", shell::quote(&format!("{key}={value}"))));
     let options: String =
         set.chain(request.unset.iter().map(|key| format!(" --unset {key}"))).collect();
     let update = web.service.topics().begin_update(&caller.principal, request).await?;
@@ -359,7 +359,7 @@ async fn change(
             button: if is_destructive { "Save and delete records" } else { "Save settings" },
             cancel: &tab,
         }))
-        (command(&format!("broker-cli topic alter {}{options}", shell_quote(topic))))
+        (command(&format!("broker-cli topic alter {}{options}", shell::quote(topic))))
     };
     Ok(web
         .topic_task(caller, topic, &format!("Change the settings of {topic}?"), content)

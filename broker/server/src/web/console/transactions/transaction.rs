@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
+use highwater_wire::shell;
 use highwater_wire::v1::{self, TransactionState};
 use highwater_wire::views::transaction::transaction_state;
 use maud::{Markup, html};
@@ -16,7 +17,7 @@ use crate::web::caller::{Caller, PathParams};
 use crate::web::console::Column::Text;
 use crate::web::console::ui::form::{CONFIRMED, Confirmation, confirm};
 use crate::web::console::ui::paths;
-use crate::web::console::ui::text::{count, duration, shell_quote, timestamp, url_encode};
+use crate::web::console::ui::text::{count, duration, timestamp, url_encode};
 use crate::web::console::{PageResult, command, done, head, redirect, table};
 use crate::web::http_error::HttpError;
 
@@ -153,7 +154,7 @@ pub(in crate::web) async fn ask_to_abort(
         h1 { (title) }
         @if web.may(&caller, Action::AbortTransaction(&name)) {
             (confirm(&question))
-            (command(&format!("broker-cli transaction abort {separator}{}", shell_quote(&name))))
+            (command(&format!("broker-cli transaction abort {separator}{}", shell::quote(&name))))
         } @else {
             p.notice role="status" { "You may not abort this transaction here." }
         }

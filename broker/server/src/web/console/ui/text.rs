@@ -75,15 +75,6 @@ pub(in crate::web) fn timestamp(ms: i64) -> Markup {
     html! { time datetime=(rfc3339) { (rfc3339.replace('T', " ").replace('Z', " UTC")) } }
 }
 
-/// Quotes `text` for a POSIX shell, if necessary.
-pub(in crate::web) fn shell_quote(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/=:@,+".contains(&byte);
-    if !text.is_empty() && text.bytes().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
 /// Truncates `text` to `chars_max` characters and an ellipsis.
 pub(in crate::web) fn excerpt(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
@@ -112,11 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_escaped_for_urls_and_shells() {
+    fn names_are_escaped_for_urls() {
         assert_eq!(url_encode("a/b?c=1&<d>#é"), "a%2Fb%3Fc%3D1%26%3Cd%3E%23%C3%A9");
-        assert_eq!(
-            [shell_quote("orders"), shell_quote(""), shell_quote("$(id) it's")],
-            ["orders", "''", r"'$(id) it'\''s'"]
-        );
     }
 }

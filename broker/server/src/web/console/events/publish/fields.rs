@@ -1,6 +1,7 @@
 //! The fields that describe an event, in the forms that publish and schedule one.
 
 use axum::http::StatusCode;
+use highwater_wire::shell;
 use highwater_wire::v1;
 use maud::{Markup, html};
 
@@ -10,7 +11,6 @@ use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::console::schemas::choice::SchemaOptions;
 use crate::web::console::ui::form::Form;
-use crate::web::console::ui::text::shell_quote;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
@@ -49,7 +49,7 @@ impl<'a> EventFields<'a> {
 
     /// Returns the equivalent `broker-cli` command.
     pub(in crate::web) fn command(&self) -> String {
-        let topic = shell_quote(self.topic);
+        let topic = shell::quote(self.topic);
         let flags = self.schemas.flags(self.values);
         format!("echo VALUE | broker-cli produce {topic} -k KEY -H NAME=VALUE{flags}")
     }

@@ -7,9 +7,10 @@ use std::fmt::Write;
 
 /// Quotes `text` as one shell word. Unprintable characters become escapes within `$'...'`
 /// (POSIX.1-2024).
-pub(crate) fn quote(text: &str) -> Cow<'_, str> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-:/@".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
+pub fn quote(text: &str) -> Cow<'_, str> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-:/@=,+".contains(c);
+    // Z shell expands a leading `=`.
+    if !text.is_empty() && !text.starts_with('=') && text.chars().all(is_plain) {
         return text.into();
     }
     if text.chars().all(is_printable) {
@@ -30,7 +31,7 @@ pub(crate) fn quote(text: &str) -> Cow<'_, str> {
 }
 
 /// Returns `text` unchanged if it is printable, and quoted otherwise.
-pub(crate) fn printable(text: &str) -> Cow<'_, str> {
+pub fn printable(text: &str) -> Cow<'_, str> {
     if text.chars().all(is_printable) { text.into() } else { quote(text) }
 }
 

@@ -159,8 +159,8 @@ pub use highwater_wire::isolation::Isolation;
 /// Shared with `broker-cli`, which does not depend on `highwater-wire`.
 #[doc(hidden)]
 pub use highwater_wire::{
-    bounded, duration, escape, event_json, pem, position, quantity, shell, timestamp,
-    topic_patterns, typed, views,
+    bounded, duration, escape, event_json, feature_level, pem, position, quantity, shell,
+    timestamp, topic_patterns, typed, views,
 };
 pub use lost_events::LostEvents;
 pub use operate::{

@@ -138,7 +138,7 @@ BUGS = [
         "C8",
         "a dead node stays a member",
         "placement/caution.rs",
-        "self.metadata.feature_level >= REPLACED_LEVEL",
+        "self.metadata.feature_level >= feature_level::REPLACED",
         "false",
     ),
     Bug(

@@ -13,10 +13,11 @@ pub(super) mod users;
 
 use std::collections::BTreeMap;
 
+use highwater_client::feature_level;
 use highwater_client::{Acl, Admin, Client, NewTopic, TopicListing, inspection};
 
 use self::dry_run::Checks;
-use super::balance::{self, BALANCE_LEVEL};
+use super::balance::{self};
 use super::{Session, losses};
 use crate::acl;
 use crate::args::Apply;
@@ -224,7 +225,7 @@ async fn plan(
     steps.extend(schedules);
     steps.extend(users::plan(session, admin, manifest).await?);
     if let Some(desired) = manifest.balancing {
-        session.require_feature_level(admin, "'balancing'", BALANCE_LEVEL).await?;
+        session.require_feature_level(admin, "'balancing'", feature_level::BALANCE).await?;
         steps.extend(Step::balancing(balance::mode(session, admin).await?, desired));
     }
     for name in existing.keys().filter(|name| !manifest.topics.contains_key(**name)) {

@@ -1,6 +1,7 @@
 //! `cluster balance` and `cluster rebalance`.
 
 use highwater_client::balance::{Balance, MoveProgress, MoveTotal, describe_reason};
+use highwater_client::feature_level;
 use highwater_client::{Admin, quantity};
 
 use super::Session;
@@ -8,9 +9,6 @@ use crate::args::BalanceMode;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, bullets, count, human_bytes, list, table};
 use crate::views::{BalanceView, CancellationView, ModeView, PlanView};
-
-/// The feature level from which the cluster stores its mode and drained nodes.
-pub(super) const BALANCE_LEVEL: u32 = 8;
 
 pub(crate) async fn show(session: &Session) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
@@ -102,7 +100,7 @@ fn move_row(progress: &MoveProgress) -> [String; 7] {
 
 pub(crate) async fn set_mode(session: &Session, mode: BalanceMode) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    session.require_feature_level(&admin, "automatic balancing", BALANCE_LEVEL).await?;
+    session.require_feature_level(&admin, "automatic balancing", feature_level::BALANCE).await?;
     let changed = admin.set_balance(mode == BalanceMode::On);
     session.with_timeout(&format!("turning balancing {mode}"), changed).await?;
     let text = match mode {

@@ -6,13 +6,14 @@ mod subjects;
 
 use std::collections::BTreeSet;
 
+use highwater_client::feature_level;
 use highwater_client::schema::Compatibility;
 use highwater_client::shell::printable;
 use highwater_client::{Auth, Client, Quota, Right};
 
 use super::Session;
 use super::apply::users::access_state;
-use super::balance::{self, BALANCE_LEVEL};
+use super::balance::{self};
 use super::mirror::list_active;
 use super::queue::{definitions_if_supported, share_group_configs};
 use super::quota::all_quotas;
@@ -83,7 +84,7 @@ async fn read(session: &Session, client: &Client) -> Result<Manifest, Failure> {
     // off on an existing one.
     manifest.auth = (auth != Auth::Open).then(|| auth.into());
     let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
-    if cluster.broker.feature_level >= BALANCE_LEVEL {
+    if cluster.broker.feature_level >= feature_level::BALANCE {
         // A new cluster has it on.
         let mode = balance::mode(session, admin).await?;
         manifest.balancing = Some(mode).filter(|it| *it == BalanceMode::Off);

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 
 use highwater_client::dead_letters::Letters;
+use highwater_client::feature_level;
 use highwater_client::inspection::Change;
 use highwater_client::queue::{Browse, MessageFilter, MessageSelection, NewQueue, Queue};
 use highwater_client::views::queue::ChangedCountView;
@@ -24,8 +25,6 @@ use crate::output::{self, Format, notice};
 use crate::position::Position;
 use crate::views::{self, BlockingView, QueueDescriptionView, QueueListView, QueueView, SeekView};
 
-/// The feature level from which a cluster has queues.
-const FEATURE_LEVEL: u32 = 6;
 /// The most messages that brokers list in one page.
 const PAGE_MESSAGES_MAX: u32 = 1_000;
 
@@ -121,7 +120,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
 /// Returns whether the cluster's feature level includes queues.
 pub(super) async fn has_queues(session: &Session, admin: &Admin) -> Result<bool, Failure> {
     let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
-    Ok(cluster.broker.feature_level >= FEATURE_LEVEL)
+    Ok(cluster.broker.feature_level >= feature_level::QUEUES)
 }
 
 /// Returns the queues that the caller may see; none if the cluster is too old to have any.

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_client::feature_level;
 use highwater_client::inspection::{Change, DESTRUCTIVE_QUEUE_KEYS, LossPreview};
 use highwater_client::queue::{Browse, MessageState, Queue, WaitingMessages};
 use highwater_client::{Admin, AdminError, escape};
@@ -13,8 +14,6 @@ use super::{Session, losses};
 use crate::failure::Failure;
 use crate::output::{self, notice};
 
-/// The feature level from which a queue can keep messages that its filter does not match.
-pub(super) const KEPT_FILTERS_LEVEL: u32 = 8;
 const FILTER: &str = "filter";
 /// The kind of the finding that counts the messages which a new filter does not match.
 const UNMATCHED_KIND: &str = "unmatched_messages";
@@ -129,7 +128,7 @@ impl QueueUpdate {
     ) -> Result<(), Failure> {
         let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
         let level = cluster.broker.feature_level;
-        if level >= KEPT_FILTERS_LEVEL {
+        if level >= feature_level::KEPT_FILTERS {
             self.waiting = Some(match discards_waiting {
                 true => WaitingMessages::Discard,
                 false => WaitingMessages::Keep,
@@ -147,8 +146,9 @@ impl QueueUpdate {
         }
         let message = format!(
             "nothing was changed: this would discard {}; keeping them needs feature level \
-             {KEPT_FILTERS_LEVEL}, and the cluster is at {level}",
-            self.unmatched.describe(&self.name)
+             {}, and the cluster is at {level}",
+            self.unmatched.describe(&self.name),
+            feature_level::KEPT_FILTERS
         );
         Err(Failure::error(message).hint(
             "let workers finish them, add --discard-waiting, or upgrade all nodes and run 'broker-cli cluster finalize'",

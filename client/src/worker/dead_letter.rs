@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_wire::batch::{LARGE_RECORD_BYTES_MAX, RECORD_BYTES_MAX};
 use highwater_wire::dead_letter;
+use highwater_wire::feature_level;
 
 use crate::client::Client;
 use crate::error::{AdminError, Refusal, SendError, reason};
@@ -138,7 +139,7 @@ impl FailureTimeSupport {
     async fn check(&self, client: &Client) -> bool {
         if !self.0.load(Ordering::Relaxed)
             && let Ok(cluster) = client.admin().cluster_info().await
-            && cluster.broker.feature_level >= dead_letter::FAILURE_TIME_LEVEL
+            && cluster.broker.feature_level >= feature_level::FAILURE_TIME
         {
             self.0.store(true, Ordering::Relaxed);
         }

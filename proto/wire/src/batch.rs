@@ -86,7 +86,7 @@ pub const LARGE_BATCH_BYTES_MAX: usize = LARGE_RECORD_BYTES_MAX + BATCH_OVERHEAD
 /// The size limit of a gRPC message that carries records, in bytes.
 pub const LARGE_MESSAGE_BYTES_MAX: usize = 24 << 20;
 /// The feature level from which records and batches may exceed the default limits.
-pub const LARGE_BATCHES_LEVEL: u32 = 6;
+pub const LARGE_BATCHES_LEVEL: u32 = crate::feature_level::LARGE_BATCHES;
 /// The maximum number of headers on a record. A header takes as little as two bytes on the wire,
 /// but far more memory in a reader.
 pub const RECORD_HEADERS_MAX: u32 = 4096;

@@ -27,10 +27,6 @@ pub const LOST: &str = "dead-letter-lost";
 /// Marks a letter that only names its event, because its share group does not copy records.
 pub const OMITTED: &str = "dead-letter-omitted";
 
-/// The feature level from which letters have [`TIMESTAMP`]. An older node would not restore it.
-#[doc(hidden)]
-pub const FAILURE_TIME_LEVEL: u32 = 8;
-
 /// The compaction lag that stands for no limit: 1,000 years.
 const UNLIMITED_LAG_MS: i64 = 1_000 * 365 * 86_400_000;
 

@@ -27,6 +27,8 @@ pub mod epochs;
 pub mod escape;
 #[doc(hidden)]
 pub mod event_json;
+#[doc(hidden)]
+pub mod feature_level;
 pub mod isolation;
 pub mod media_type;
 mod mirror;

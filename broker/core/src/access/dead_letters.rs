@@ -9,9 +9,6 @@ use highwater_wire::v1::AuthState;
 use super::rights::Operation;
 use super::{Access, AuthMethod, Principal, Requester, Resource, Right, USER_PREFIX};
 
-/// The feature level from which [`DeadLetterUsers`] are stored.
-pub const DEAD_LETTER_USERS_LEVEL: u32 = 7;
-
 /// The copying of one queue's failed messages.
 pub struct DeadLetterFlow<'a> {
     pub queue: &'a str,

@@ -19,7 +19,7 @@ pub use store::{
     Access, CLIENT_ID_BYTES_MAX, ClientScope, DEFAULT_QUOTA_NAME, QuotaScope, Quotas,
     authorization, filter_matches,
 };
-pub use user_groups::{GROUP_PREFIX, TooManyGroups, USER_GROUPS_LEVEL, UserGroups};
+pub use user_groups::{GROUP_PREFIX, TooManyGroups, UserGroups};
 
 /// The type of the principals that name a user.
 pub const USER_PREFIX: &str = "User:";

@@ -8,9 +8,6 @@ use super::rights::ANY;
 
 /// The type of the principals that name a group, as in `Group:analysts`.
 pub const GROUP_PREFIX: &str = "Group:";
-/// The feature level from which rules for groups apply. An older state machine would ignore a
-/// command's groups, and decide differently.
-pub const USER_GROUPS_LEVEL: u32 = 8;
 
 /// The most groups of one user. Microsoft Entra puts up to 200 into a token.
 const GROUPS_MAX: usize = 256;

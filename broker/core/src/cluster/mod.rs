@@ -72,16 +72,14 @@ pub use settings::group_config;
 pub use settings::group_config::GroupConfig;
 pub use settings::names::check_topic_name;
 pub use settings::queue_settings::{
-    FILTERS_LEVEL, OnFailure, QUEUE_DELAYS, QueueOrder, QueueRetention, QueueSettings,
+    OnFailure, QUEUE_DELAYS, QueueOrder, QueueRetention, QueueSettings,
 };
 pub use settings::topic_patterns::TopicPatterns;
 pub use view::confirmation_state::ConfirmationPolicy;
-pub use view::kept_filters::{KEPT_FILTERS_LEVEL, KeptFilters, KeptRanges};
-pub use view::mirrors::{
-    MIRROR_RECORDS_LEVEL, MIRRORS_LEVEL, MirrorCatalog, MirrorState, MirrorView, MirroredTopic,
-};
-pub use view::queues::{QUEUES_LEVEL, QUEUES_MAX, QueueId, QueueStart, QueueView};
-pub use view::remote_ownership::{OWNERSHIP_LEVEL, OwnClaim, Ownership, OwnershipChange};
+pub use view::kept_filters::{KeptFilters, KeptRanges};
+pub use view::mirrors::{MirrorCatalog, MirrorState, MirrorView, MirroredTopic};
+pub use view::queues::{QUEUES_MAX, QueueId, QueueStart, QueueView};
+pub use view::remote_ownership::{OwnClaim, Ownership, OwnershipChange};
 pub use view::shared_view::SharedView;
 pub use view::tiering::TieringCatalog;
 pub use view::{ClusterView, NodeView, PartitionView, ReadyState, TopicView};

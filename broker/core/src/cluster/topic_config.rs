@@ -20,7 +20,7 @@ pub use self::describe::settings;
 pub use self::describe::{Setting, ValueKind};
 pub use self::kafka::ACCEPTS_DEAD_LETTERS;
 pub use self::rules::{adapt_to_level, check_combination, check_replicas};
-pub use self::tiering::{TIERING_LEVEL, TieringConfig, check_tiering};
+pub use self::tiering::{TieringConfig, check_tiering};
 pub(crate) use self::tiering::{TopicHistory, check_tiering_change};
 pub use self::timestamps::TimestampPolicy;
 use crate::error::{Argument, BrokerError};

@@ -81,6 +81,7 @@ use bytes::Bytes;
 use highwater_storage::{
     Compacted, CompactedManifest, DiskReserve, HardState, Log, StagedCompaction, SyncPoint,
 };
+use highwater_wire::feature_level;
 use highwater_wire::internal::{AppendedAck, Quiesce, ReplicaCheckpoint, ReplicaState};
 use raft::eraftpb::{Message, MessageType};
 use raft::{RawNode, StateRole};
@@ -114,7 +115,6 @@ use super::files::checkpoint::ReplicaFiles;
 use super::partition_reader::PartitionReader;
 use super::raft_log::{LogTail, RaftLog, decode_snapshot};
 use super::state::aborted_index::AbortedIndex;
-use super::state::digests::DIGESTS_LEVEL;
 use super::state::remote_pointer::SharedPointer;
 use crate::error::BrokerError;
 use crate::findings::{Finding, Kind, Step};
@@ -335,7 +335,7 @@ impl Core {
     /// Sets the feature level that all nodes support.
     pub(crate) fn set_feature_level(&mut self, level: u32) {
         self.feature_level = level;
-        if level >= DIGESTS_LEVEL {
+        if level >= feature_level::DIGESTS {
             self.files.start_naming_log();
         }
     }

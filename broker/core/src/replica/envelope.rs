@@ -10,14 +10,8 @@ use std::path::Path;
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_storage::{EntryMeta, StorageError, StoredEntry};
 use highwater_wire::batch::{self, BatchHeader};
+use highwater_wire::feature_level;
 use raft::eraftpb::{Entry, EntryType};
-
-use super::state::fences::CONDITIONS_LEVEL;
-use super::state::marker::TRANSACTIONS_LEVEL;
-use super::state::mirror::MIRROR_ENTRY_LEVEL;
-use super::state::queue_relays::QUEUE_RELAYS_LEVEL;
-use super::state::queues::QUEUES_ENTRY_LEVEL;
-use super::state::remote_pointer::REMOTE_ENTRY_LEVEL;
 
 const VERSION: u8 = 1;
 const ENVELOPE_BYTES: usize = 20;
@@ -77,12 +71,12 @@ impl EntryKind {
             | Self::Members
             | Self::AdvanceLogStart
             | Self::Command => 1,
-            Self::Fence => CONDITIONS_LEVEL,
-            Self::Queues => QUEUES_ENTRY_LEVEL,
-            Self::Marker => TRANSACTIONS_LEVEL,
-            Self::RetireRelays => QUEUE_RELAYS_LEVEL,
-            Self::Mirror => MIRROR_ENTRY_LEVEL,
-            Self::Remote => REMOTE_ENTRY_LEVEL,
+            Self::Fence => feature_level::CONDITIONS,
+            Self::Queues => feature_level::QUEUES_ENTRY,
+            Self::Marker => feature_level::TRANSACTIONS,
+            Self::RetireRelays => feature_level::QUEUE_RELAYS,
+            Self::Mirror => feature_level::MIRROR_ENTRY,
+            Self::Remote => feature_level::REMOTE_ENTRY,
         }
     }
 }

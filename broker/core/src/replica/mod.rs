@@ -80,20 +80,16 @@ pub use runtime::input::MaySync;
 pub use runtime::published::TransferNotice;
 pub(crate) use set_aside::RetiredCopy;
 pub use state::aborted_index::AbortedTransaction;
-pub use state::digests::DIGESTS_LEVEL;
-pub use state::fences::CONDITIONS_LEVEL;
 pub use state::keyed_batches::{
-    FINGERPRINTS_LEVEL, keyed_producer, stamp_fingerprint, stamp_idempotency_key,
-    stamped_fingerprint,
+    keyed_producer, stamp_fingerprint, stamp_idempotency_key, stamped_fingerprint,
 };
 pub use state::marker::{
-    Marker, OpenTransaction, Outcome, ProducerDescription, ProducerEpoch, TRANSACTIONS_LEVEL,
-    Verification,
+    Marker, OpenTransaction, Outcome, ProducerDescription, ProducerEpoch, Verification,
 };
 pub use state::mirror::{MirrorProgress, MirrorStatus};
 pub use state::offset_set::OffsetSet;
 pub use state::producers::{RELAY_EPOCH, RELAY_PRODUCER_IDS, is_relay};
-pub use state::queue_relays::{QUEUE_RELAYS_LEVEL, RelayOwner};
+pub use state::queue_relays::RelayOwner;
 pub use state::queues::{QueueState, QueueStates, limits as queue_limits};
 pub use state::remote_pointer::RemotePointer;
 pub use state::visibility::{Visibility, Visible};

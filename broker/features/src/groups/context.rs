@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
+use highwater_wire::feature_level;
+
 use super::engine::Topic;
 use crate::cluster::{GroupConfig, SharedView};
-
-/// The feature level from which classic members and patterns are stored. An older coordinator would
-/// reject patterns, and would leave outdated classic members in the log for its successor.
-const KAFKA_MEMBERS_LEVEL: u32 = 6;
 
 /// The metadata that groups depend on.
 pub(super) trait Catalog {
@@ -42,7 +40,7 @@ impl Catalog for SharedView {
     }
 
     fn stores_kafka_members(&self) -> bool {
-        self.feature_level >= KAFKA_MEMBERS_LEVEL
+        self.feature_level >= feature_level::KAFKA_MEMBERS
     }
 
     fn config_of(&self, group: &str) -> GroupConfig {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
+use highwater_wire::feature_level;
 use highwater_wire::internal::mirror_partition_call::Change;
 use highwater_wire::internal::{
     MirrorPartitionCall, MirrorPartitionReport, MirrorSurvey, MirroredLetters, MirroredOffsets,
@@ -18,9 +19,7 @@ use highwater_wire::v1::MirrorProblem;
 
 use super::copy::Progress;
 use super::source::SourceTopicId;
-use crate::cluster::{
-    GroupId, MIRROR_RECORDS_LEVEL, MirrorState, MirrorView, MirroredTopic, SharedView, TopicView,
-};
+use crate::cluster::{GroupId, MirrorState, MirrorView, MirroredTopic, SharedView, TopicView};
 use crate::replica::MirrorStatus;
 
 const CONCURRENT_CALLS_MAX: usize = 64;
@@ -92,7 +91,7 @@ impl LocalMirror {
             };
             Some((mirrored.name.clone(), topic))
         });
-        let can_record = view.feature_level >= MIRROR_RECORDS_LEVEL;
+        let can_record = view.feature_level >= feature_level::MIRROR_RECORDS;
         Self { mirror: Arc::clone(mirror), topics: topics.collect(), can_record }
     }
 

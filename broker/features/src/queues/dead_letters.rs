@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use highwater_wire::batch::{BatchBuilder, BatchError, Compression, RecordView};
 use highwater_wire::dead_letter::{
-    ATTEMPTS, FAILURE_TIME_LEVEL, GROUP, LOST, OFFSET, OMITTED, PARTITION, PREFIX, REASON,
-    TIMESTAMP, TOPIC,
+    ATTEMPTS, GROUP, LOST, OFFSET, OMITTED, PARTITION, PREFIX, REASON, TIMESTAMP, TOPIC,
 };
+use highwater_wire::feature_level;
 use highwater_wire::v1;
 
 use super::Dependencies;
@@ -101,7 +101,7 @@ impl Origin<'_> {
             if !copies_records {
                 added.push((OMITTED, "true".to_owned()));
             }
-            if feature_level >= FAILURE_TIME_LEVEL
+            if feature_level >= feature_level::FAILURE_TIME
                 && push_with_failure_time(&mut builder, original, &added, now_ms).is_ok()
             {
                 continue;

@@ -44,6 +44,7 @@ mod waiting;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::QueuesEntry;
 
 pub(super) use self::dead_letters::{Intent, Letter, RelayResult, RelayStep};
@@ -65,10 +66,6 @@ use crate::coordinator::Now;
 use crate::replica::queue_limits::{LOOK_AHEAD_MAX, REASONS_BYTES_MAX};
 use crate::replica::{QueueStates, ReplicaView, Visibility};
 
-/// The feature level from which entries may store locks, and count compacted messages.
-pub(super) const STORED_LOCKS_LEVEL: u32 = 7;
-/// The feature level from which a failed message may store an outage.
-pub(super) const OUTAGES_LEVEL: u32 = 8;
 /// For how long after a majority has responded the leader may grant and confirm locks.
 const LEADER_LEASE: Duration = Duration::from_secs(1);
 /// For how long a worker may rely on a lock after it requested the last confirmation.
@@ -151,9 +148,9 @@ struct Context {
     is_handed_off: bool,
     /// Whether the node is shutting down.
     is_stopping: bool,
-    /// Whether the cluster has reached [`STORED_LOCKS_LEVEL`].
+    /// Whether the cluster has reached `feature_level::STORED_LOCKS`.
     stores_locks: bool,
-    /// Whether it has reached [`OUTAGES_LEVEL`].
+    /// Whether it has reached `feature_level::OUTAGES`.
     stores_outages: bool,
     /// How much of the shared limit on unfinished messages the other queues use.
     unacked_elsewhere: u64,
@@ -165,8 +162,8 @@ struct Context {
 
 impl Context {
     fn set_feature_level(&mut self, level: u32) {
-        self.stores_locks = level >= STORED_LOCKS_LEVEL;
-        self.stores_outages = level >= OUTAGES_LEVEL;
+        self.stores_locks = level >= feature_level::STORED_LOCKS;
+        self.stores_outages = level >= feature_level::OUTAGES;
     }
 
     fn has_lease(&self) -> bool {

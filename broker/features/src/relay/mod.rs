@@ -13,9 +13,11 @@ pub(crate) use sender::RelaySender;
 #[cfg(test)]
 pub(crate) use sender::expected_sequence;
 
+use highwater_wire::feature_level;
+
 use crate::cluster::{Node, QueueId};
 use crate::error::BrokerError;
-use crate::replica::{QUEUE_RELAYS_LEVEL, RELAY_PRODUCER_IDS, RelayOwner};
+use crate::replica::{RELAY_PRODUCER_IDS, RelayOwner};
 
 /// Allocates a producer ID that targets never evict. The source must store it before it uses it.
 pub(crate) async fn allocate_producer_id(node: &Node) -> Result<i64, BrokerError> {
@@ -27,7 +29,7 @@ pub(crate) async fn allocate_queue_producer_id(
     node: &Node,
     queue: QueueId,
 ) -> Result<i64, BrokerError> {
-    if node.feature_level() < QUEUE_RELAYS_LEVEL {
+    if node.feature_level() < feature_level::QUEUE_RELAYS {
         return allocate_producer_id(node).await;
     }
     Ok(RelayOwner::of_queue(queue).producer_id(node.allocate_producer_id().await?))

@@ -1,5 +1,6 @@
 //! Validates the declaration of a recurring schedule, and sends it to its coordinator.
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::DeclareSchedule;
 use highwater_wire::internal::call_schedule_coordinator_request::Request;
 use highwater_wire::schedule::{HORIZON_MS, series_of};
@@ -7,7 +8,7 @@ use highwater_wire::v1;
 use prost::Message;
 
 use super::validation::{TopicRules, check_id, check_partition, invalid};
-use super::{Deadline, RECURRING_LEVEL, ScheduleError, Schedules, occurrence, timetable};
+use super::{Deadline, ScheduleError, Schedules, occurrence, timetable};
 use crate::cluster::TopicView;
 use crate::error::{BrokerError, check_feature_level};
 
@@ -102,7 +103,7 @@ impl Schedules {
     /// Fails unless every node supports recurring schedules.
     pub fn check_recurring_usable(&self) -> Result<(), BrokerError> {
         let level = self.context.node.shared_member_view()?.feature_level;
-        check_feature_level("a recurring schedule", RECURRING_LEVEL, level)
+        check_feature_level("a recurring schedule", feature_level::RECURRING, level)
     }
 
     /// Stores a recurring schedule, unless the same one exists.

@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
+use highwater_wire::feature_level;
 use highwater_wire::internal::call_schedule_coordinator_request::Request;
 use highwater_wire::internal::{ListSchedules, ScheduleTimer};
 use highwater_wire::schedule::PAGE_MAX;
 use highwater_wire::v1::{self, ScheduleState};
 
 use super::validation::invalid;
-use super::{Deadline, RECURRING_LEVEL, ScheduleError, Schedules};
+use super::{Deadline, ScheduleError, Schedules};
 use crate::error::{BrokerError, check_feature_level};
 
-/// The feature level from which every coordinator filters by user.
-const USER_FILTER_LEVEL: u32 = 7;
 /// The size of a page if the request sets none.
 const PAGE_DEFAULT: u32 = 100;
 /// In each round, a partition lists at most this fraction of the page. Whatever lies beyond the
@@ -71,11 +70,11 @@ impl Schedules {
         let (mut request, user) = (filter.unwrap_or_default(), user.unwrap_or_default());
         let start = check(&mut request)?;
         let level = self.context.node.shared_member_view()?.feature_level;
-        if only_recurring && level < RECURRING_LEVEL {
+        if only_recurring && level < feature_level::RECURRING {
             return Ok(v1::ListSchedulesResponse::default());
         }
         if !user.is_empty() {
-            check_feature_level("filtering schedules by user", USER_FILTER_LEVEL, level)?;
+            check_feature_level("filtering schedules by user", feature_level::USER_FILTER, level)?;
         }
         let (partitions, limit) = (self.partitions().await?, request.limit as usize);
         let (mut page, mut next) = (Vec::new(), Some(start).filter(|it| it.partition < partitions));

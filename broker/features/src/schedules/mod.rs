@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::join_all;
+use highwater_wire::feature_level;
 use highwater_wire::internal::CreateSchedules;
 use highwater_wire::internal::call_schedule_coordinator_request::Request;
 use highwater_wire::partitioner::partition_for_key;
@@ -47,10 +48,6 @@ use crate::relay::RelaySender;
 
 /// The internal topic that stores schedules.
 pub const SCHEDULES_TOPIC: &str = "__scheduled";
-/// The feature level from which every node keeps relays in its producer tables.
-const SCHEDULES_LEVEL: u32 = 6;
-/// The feature level from which every coordinator continues a recurring schedule.
-const RECURRING_LEVEL: u32 = 7;
 
 /// What a node's coordinators share.
 struct Context {
@@ -118,7 +115,7 @@ impl Schedules {
     /// Fails unless every node supports schedules.
     pub fn check_usable(&self) -> Result<(), BrokerError> {
         let level = self.context.node.shared_member_view()?.feature_level;
-        check_feature_level("scheduling", SCHEDULES_LEVEL, level)
+        check_feature_level("scheduling", feature_level::SCHEDULES, level)
     }
 
     /// Stores the schedules of a request that has passed [`check_request`].

@@ -4,6 +4,7 @@
 //! to verify that the state which the check depended on is unchanged.
 
 use highwater_schemas::metadata::Metadata;
+use highwater_wire::feature_level;
 use highwater_wire::internal::{CheckedRegistration, SchemaRecord};
 use highwater_wire::schema::{Guid, LATEST_VERSION};
 use highwater_wire::typed::excerpt;
@@ -18,9 +19,6 @@ use super::registration::{existing_version, next_version};
 use super::registry::{LogIdentity, Registry, Version};
 use super::search::{Fingerprints, Purpose, Search};
 use crate::error::{BrokerError, SchemaErrorKind, feature_level_message};
-
-/// The feature level from which every node parses legacy schemas and Protobuf editions.
-const NEW_SYNTAX_LEVEL: u32 = 7;
 
 /// The outcome of a registration's check.
 #[derive(Debug)]
@@ -122,12 +120,12 @@ impl LocalCopy {
             return Ok(Prepared::Existing(version));
         }
         number?;
-        if feature_level < NEW_SYNTAX_LEVEL
+        if feature_level < feature_level::NEW_SYNTAX
             && let Some(what) = candidate.schema.new_syntax()
         {
             return Err(not_permitted(feature_level_message(
                 what,
-                NEW_SYNTAX_LEVEL,
+                feature_level::NEW_SYNTAX,
                 feature_level,
             )));
         }

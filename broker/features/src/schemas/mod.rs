@@ -40,6 +40,7 @@ mod writes;
 
 use std::sync::Arc;
 
+use highwater_wire::feature_level;
 use highwater_wire::v1::CompatibilityLevel;
 use tokio::sync::Semaphore;
 
@@ -57,8 +58,6 @@ use crate::metrics::Metrics;
 
 /// The internal topic that stores the registry.
 pub const SCHEMAS_TOPIC: &str = "__schemas";
-/// The feature level from which every node can lead that topic's coordinator.
-const SCHEMAS_LEVEL: u32 = 6;
 /// The number of schemas that a node parses at a time, which bounds the memory for parsing.
 const PARSERS_MAX: usize = 4;
 /// The number of locks over which contended subjects are spread.
@@ -124,7 +123,7 @@ impl Schemas {
     /// Fails unless every node supports the registry.
     pub fn check_usable(&self) -> Result<(), BrokerError> {
         let level = self.node.shared_member_view()?.feature_level;
-        check_feature_level("the schema registry", SCHEMAS_LEVEL, level)
+        check_feature_level("the schema registry", feature_level::SCHEMAS, level)
     }
 
     /// Runs work that parses schemas, off the runtime's threads.

@@ -20,6 +20,7 @@ mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::call_transaction_coordinator_request::Request as PeerRequest;
 use highwater_wire::internal::call_transaction_coordinator_response::Response as PeerResponse;
 use highwater_wire::transaction::NAME_BYTES_MAX;
@@ -41,7 +42,7 @@ use crate::env::{Clock, Tasks};
 use crate::error::{BrokerError, check_feature_level};
 use crate::groups::{AbortRequest, Groups};
 use crate::metrics::Metrics;
-use crate::replica::{Outcome, PartitionHandle, ProducerEpoch, TRANSACTIONS_LEVEL, Verification};
+use crate::replica::{Outcome, PartitionHandle, ProducerEpoch, Verification};
 
 /// The internal topic that stores transactional IDs.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transactions";
@@ -106,7 +107,7 @@ impl Transactions {
             return Err(BrokerError::InvalidArgument { field: "transaction name".into(), why });
         }
         let level = self.deps.node.shared_member_view()?.feature_level;
-        check_feature_level("a transaction", TRANSACTIONS_LEVEL, level)
+        check_feature_level("a transaction", feature_level::TRANSACTIONS, level)
     }
 
     /// Returns the node that coordinates `name`.

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::ForwardedRequest;
 use highwater_wire::internal::forwarded_request::Call;
 use prost::Message;
@@ -14,11 +15,6 @@ use crate::cluster::Node;
 use crate::cluster::forwarding::RetryMode;
 use crate::cluster::peer::{PeerCalls, PeerError};
 use crate::error::BrokerError;
-
-/// The feature level of the nodes that serve every call of `NodeService` about groups.
-const GROUP_CALLS_LEVEL: u32 = 4;
-/// The feature level of the nodes that serve `ForwardingService`.
-const FORWARDING_SERVICE_LEVEL: u32 = 8;
 
 /// How long a request waits for an election. After that, its caller decides whether to retry.
 const ELECTION_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -36,7 +32,12 @@ impl<'a> Forwarding<'a> {
     /// Forwards a request that is harmless to repeat, for a caller with this timeout.
     pub(super) fn repeatable(node: &'a Node, timeout: Option<Duration>) -> Self {
         let timeout = timeout.map_or(ELECTION_WAIT_MAX, |it| it.min(ELECTION_WAIT_MAX));
-        Self { node, mode: RetryMode::Read("the leader"), level: GROUP_CALLS_LEVEL, timeout }
+        Self {
+            node,
+            mode: RetryMode::Read("the leader"),
+            level: feature_level::GROUP_CALLS,
+            timeout,
+        }
     }
 
     /// Forwards a request whose repetition would have another result.
@@ -57,7 +58,7 @@ impl<'a> Forwarding<'a> {
         Local: Future<Output = Result<T, E>>,
     {
         let forward = |address| forward_call(calls, address, call.clone());
-        Self { level: FORWARDING_SERVICE_LEVEL, ..self }.run(local, forward).await
+        Self { level: feature_level::FORWARDING_SERVICE, ..self }.run(local, forward).await
     }
 
     /// Runs `local`. If that redirects to another node, calls `forward` with the node's address.

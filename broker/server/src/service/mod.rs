@@ -162,9 +162,8 @@ pub(crate) use self::transactions::offsets::KafkaTransactionOffsets;
 use crate::budget::{Decompressor, ReadLimits};
 use crate::cluster::Node;
 pub(crate) use crate::cluster::{
-    Availability, DeadNode, Health, KEPT_FILTERS_LEVEL, NodeId, NodeView, PartitionView,
-    QueueSettings, ReassignError, ReplicaSet, ReplicaStates, TopicView, cluster_config,
-    topic_config,
+    Availability, DeadNode, Health, NodeId, NodeView, PartitionView, QueueSettings, ReassignError,
+    ReplicaSet, ReplicaStates, TopicView, cluster_config, topic_config,
 };
 use crate::config::Config;
 use crate::env::{Clock, Tasks};

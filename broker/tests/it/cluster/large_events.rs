@@ -9,8 +9,9 @@ use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_broker::config::Config;
 use highwater_client::{Client, FetchOptions, NewTopic, Record, Start};
 use highwater_proto::batch::{
-    BatchBuilder, BatchLimits, BatchView, Compression, LARGE_BATCHES_LEVEL, LARGE_RECORD_BYTES_MAX,
+    BatchBuilder, BatchLimits, BatchView, Compression, LARGE_RECORD_BYTES_MAX,
 };
+use highwater_proto::feature_level;
 use highwater_proto::v1;
 
 use super::nodes::*;
@@ -267,7 +268,7 @@ async fn released_rust_client_loses_only_the_partition_that_it_cannot_read() {
 #[tokio::test(flavor = "multi_thread")]
 async fn limit_can_be_raised_only_after_the_last_node_is_upgraded() {
     let mut nodes = Nodes::prepare(all_protocols);
-    nodes.set_level(2, LARGE_BATCHES_LEVEL - 1);
+    nodes.set_level(2, feature_level::LARGE_BATCHES - 1);
     nodes.run_all().await;
     let (group, leader) = create(&nodes, NewTopic::new(TOPIC).config(LIMIT, "1048588")).await;
     let client = connect(&nodes, 0).await;

@@ -13,6 +13,7 @@ mod visibility;
 use std::collections::BTreeMap;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
+use highwater_client::feature_level;
 use highwater_client::{Admin, CommittedOffset, TopicListing, reason};
 use serde::Serialize;
 
@@ -23,7 +24,6 @@ pub(super) use self::queues::within;
 use self::source::Source;
 use self::visibility::Visibility;
 use super::inspect::RunSummary;
-use super::schedules::SCHEDULES_LEVEL;
 use super::{CONCURRENT_PARTITIONS, Session};
 use super::{check_patterns, is_selected, report, warn};
 use crate::args::CreateBackup;
@@ -103,7 +103,7 @@ async fn create(session: &Session, arguments: &CreateBackup) -> Result<(), Failu
         staging: &staging,
         previous: previous_copies(&repository, &run.cluster_id, &topics).await?,
         unreadable: damage::find(&admin, &topics, false).await,
-        has_schedules: cluster.broker.feature_level >= SCHEDULES_LEVEL,
+        has_schedules: cluster.broker.feature_level >= feature_level::SCHEDULES,
     };
     let saved = creator.cut_and_copy(&mut topics).await;
     let (mut cut, mut copies) = saved.map_err(|failure| failure.context("nothing was saved"))?;

@@ -10,8 +10,6 @@ use crate::backup::staging::{Staging, Writer};
 use crate::commands::schedule::PAGE_SCHEDULES;
 use crate::failure::Failure;
 
-/// The feature level from which a cluster has schedules.
-pub(super) const SCHEDULES_LEVEL: u32 = 6;
 /// With more topics than this, each file is closed after every write.
 const OPEN_FILES_MAX: usize = 128;
 /// The size from which a topic's file is uploaded, because all topics' files are in memory at once.

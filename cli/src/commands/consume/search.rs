@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use highwater_client::feature_level;
 use highwater_client::{Client, Event};
 use highwater_filter::{DeliveryFilter, Filter, Searchable, decoded_text};
 use highwater_schemas::SchemaType;
@@ -11,9 +12,6 @@ use crate::args::Consume;
 use crate::output::{count, notice};
 use crate::views::Decoded;
 
-/// The feature level from which brokers filter subscriptions.
-const FILTERS_LEVEL: u32 = 7;
-
 /// Returns the filter that the brokers can apply for the search, so that they do not send the other
 /// events. It is empty if they cannot.
 pub(super) async fn broker_filter(client: &Client, consume: &Consume) -> String {
@@ -21,7 +19,9 @@ pub(super) async fn broker_filter(client: &Client, consume: &Consume) -> String 
         return String::new();
     };
     match client.admin().cluster_info().await {
-        Ok(cluster) if cluster.broker.feature_level >= FILTERS_LEVEL => filter.as_str().to_owned(),
+        Ok(cluster) if cluster.broker.feature_level >= feature_level::FILTERS => {
+            filter.as_str().to_owned()
+        }
         _ => String::new(),
     }
 }

@@ -1,14 +1,12 @@
 //! Reads the cluster's registry into a [`Snapshot`]. The client's timeout applies to each request.
 
+use highwater_client::feature_level;
 use highwater_client::schema::{Deleted, EffectiveSettings, Schemas, UsedIds, VersionFilter};
 use highwater_client::{Admin, AdminError, Code, reason};
 
 use crate::commands::Session;
 use crate::failure::Failure;
 use crate::schema::{REGISTRY, Slot, Snapshot, slot_of};
-
-/// The feature level from which a cluster has a schema registry.
-pub(crate) const FEATURE_LEVEL: u32 = 6;
 
 /// Converts the error of the operation that `context` names.
 pub(crate) fn failed(context: &str) -> impl Fn(AdminError) -> Failure + '_ {
@@ -22,7 +20,7 @@ pub(crate) async fn all_if_supported(
     schemas: &Schemas,
 ) -> Result<Snapshot, Failure> {
     let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
-    if cluster.broker.feature_level < FEATURE_LEVEL {
+    if cluster.broker.feature_level < feature_level::SCHEMAS {
         return Ok(Snapshot::default());
     }
     match all_with_ids(schemas).await {

@@ -9,12 +9,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
+use highwater_wire::feature_level;
 use highwater_wire::internal::{GetMembersRequest, GetMembersResponse};
 use highwater_wire::v1::{self, RemedyAction};
 
 use super::own::stalled_disk;
 use crate::cluster::NodeId;
-use crate::cluster::membership::majority::GET_MEMBERS_LEVEL;
 use crate::cluster::node::Node;
 use crate::cluster::peers::statuses::Connectivity;
 use crate::findings::{Finding, Kind, Severity, Step, THIS_NODE};
@@ -283,7 +283,7 @@ impl Node {
             Some(self.led_group_members(&request).await)
         } else if !self.is_alive(node) {
             None
-        } else if self.inner.peers.level(node) < GET_MEMBERS_LEVEL {
+        } else if self.inner.peers.level(node) < feature_level::GET_MEMBERS {
             // This node is too old to report problems, but any response shows that it is running.
             self.identify_peer(address).await.ok().map(|_| GetMembersResponse::default())
         } else {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::RaiseFeatureLevel;
 use highwater_wire::internal::metadata_command::Command;
 
@@ -10,7 +11,6 @@ use crate::cluster::NodeId;
 use crate::cluster::node::Node;
 use crate::cluster::proposals::commands::command;
 use crate::error::BrokerError;
-use crate::replica::DIGESTS_LEVEL;
 use crate::time::rounded;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -49,7 +49,7 @@ impl Node {
         let level = self.feature_level();
         let remaining_ms = self.inner.rollback_timer.remaining_ms()?;
         (level < self.inner.deps.feature_level).then(|| {
-            let unchecked = match level < DIGESTS_LEVEL {
+            let unchecked = match level < feature_level::DIGESTS {
                 true => "; until then, replicas on older nodes are not compared with their leaders",
                 false => "",
             };

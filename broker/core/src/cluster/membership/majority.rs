@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures::future::join_all;
+use highwater_wire::feature_level;
 use highwater_wire::internal::{
     GetMembersRequest, GetMembersResponse, GetPartitionsRequest, GroupMember, GroupMembers,
 };
@@ -18,9 +19,6 @@ use crate::cluster::view::PartitionView;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::findings::{Severity, format_list};
 use crate::replica::{Members, PartitionHandle};
-
-/// The feature level from which every node supports `GetMembers`.
-pub(crate) const GET_MEMBERS_LEVEL: u32 = 4;
 
 /// Timeout for a node to catch up with the metadata.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -263,7 +261,7 @@ impl Node {
         let others = view.nodes.values().filter(|node| node.id != self.id());
         let requests = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
             let address = &node.internal_address;
-            let response = if self.inner.peers.level(node.id) < GET_MEMBERS_LEVEL {
+            let response = if self.inner.peers.level(node.id) < feature_level::GET_MEMBERS {
                 self.members_from_in_sync(request.group_ids.clone(), address).await
             } else {
                 let response = self.inner.deps.calls.get_members(address, request.clone()).await;
@@ -322,7 +320,7 @@ impl Node {
         }
         let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id));
         let address = &leader.ok_or_else(no_leader)?.internal_address;
-        if view.feature_level < GET_MEMBERS_LEVEL {
+        if view.feature_level < feature_level::GET_MEMBERS {
             let led = self.members_from_in_sync(vec![group], address).await;
             let members = led.map_err(|error| error.to_string())?.pop();
             return Ok((members.ok_or_else(no_leader)?, 0));

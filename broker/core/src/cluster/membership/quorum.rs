@@ -1,14 +1,12 @@
 //! The metadata leader's report on the replicas of the metadata group.
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::{DescribeQuorumResponse, QuorumReplica};
 
 use crate::cluster::node::Node;
 use crate::cluster::{METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
 use crate::replica::ReplicaPosition;
-
-/// The feature level from which a node supports `DescribeQuorum`.
-const DESCRIBE_QUORUM_LEVEL: u32 = 6;
 
 impl Node {
     /// Returns the node that can describe the metadata group: its leader.
@@ -18,7 +16,7 @@ impl Node {
         if leader == 0 || !self.is_alive(leader) {
             return Err(BrokerError::NotLeader { leader: None });
         }
-        if leader != self.id() && self.inner.peers.level(leader) < DESCRIBE_QUORUM_LEVEL {
+        if leader != self.id() && self.inner.peers.level(leader) < feature_level::DESCRIBE_QUORUM {
             let what = "describing a metadata group whose leader has not been upgraded";
             return Err(BrokerError::Unimplemented { what });
         }

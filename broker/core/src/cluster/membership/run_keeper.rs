@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_storage::{Runs, StorageError};
+use highwater_wire::feature_level;
 
-use super::runs::{RUNS_LEVEL, directory_id};
+use super::runs::directory_id;
 use crate::cluster::node::Node;
 use crate::env::random_seed;
 
@@ -49,7 +50,8 @@ impl<'a> RunKeeper<'a> {
     }
 
     fn may_store(&self) -> bool {
-        self.node.inner.runs.is_stored() || self.node.metadata().feature_level >= RUNS_LEVEL
+        self.node.inner.runs.is_stored()
+            || self.node.metadata().feature_level >= feature_level::RUNS
     }
 
     async fn store(&mut self) {

@@ -12,9 +12,6 @@ use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Notify;
 
-/// The feature level from which runs are stored, and a restored node repairs itself.
-pub(crate) const RUNS_LEVEL: u32 = 9;
-
 /// A peer that has missed more starts than this proves nothing.
 const OWN_RUNS_MAX: usize = 256;
 /// A restored node skips this many boot counters. Other peers may know of still later runs, which

@@ -13,8 +13,6 @@ use super::Metadata;
 use crate::cluster::{GroupId, NodeId};
 use crate::shared_map::SharedMap;
 
-/// The feature level from which this state is stored.
-pub(crate) const BALANCE_LEVEL: u32 = 8;
 /// For this long, balancing does not return a replica to a node that it has moved it off.
 pub(crate) const DEPARTURE_MS: i64 = 3_600_000;
 

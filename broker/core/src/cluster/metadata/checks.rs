@@ -12,9 +12,6 @@ use highwater_wire::internal::{
 use super::{Metadata, outcome, rejected};
 use crate::access::Revoked;
 
-/// The feature level from which commands carry an authorization, a request id and limits.
-pub(crate) const CHECKED_COMMANDS_LEVEL: u32 = 6;
-
 impl Metadata {
     /// Applies a command at most once, and only if its user may still issue it.
     pub(in crate::cluster) fn apply_checked(
@@ -82,6 +79,7 @@ impl Metadata {
 
 #[cfg(test)]
 mod tests {
+    use highwater_wire::feature_level;
     use highwater_wire::internal::edit_access::Edit;
     use highwater_wire::internal::metadata_command::Command;
     use highwater_wire::internal::{self, AddKey, KeyImage, RequestId, RevokeKey, Rules};
@@ -226,7 +224,7 @@ mod tests {
     #[test]
     fn update_that_contradicts_a_concurrent_one_is_rejected() {
         let mut machine = machine();
-        machine.state.feature_level = CHECKED_COMMANDS_LEVEL;
+        machine.state.feature_level = feature_level::CHECKED_COMMANDS;
         apply(&mut machine, 6, create("a", "a", &[1]));
         let update = |key: &str, value: &str| {
             let (name, set) = ("a".to_owned(), [(key.to_owned(), value.to_owned())].into());
@@ -247,7 +245,7 @@ mod tests {
             command(Command::UpdateTopic(internal::UpdateTopic { name, id, ..Default::default() }))
         };
         assert_eq!(reason(&mut machine, &update("first")), "", "older nodes ignore the id");
-        machine.state.feature_level = CHECKED_COMMANDS_LEVEL;
+        machine.state.feature_level = feature_level::CHECKED_COMMANDS;
         assert_eq!(reason(&mut machine, &update("first")), "UNKNOWN_TOPIC");
         assert_eq!(reason(&mut machine, &update("second")), "");
     }

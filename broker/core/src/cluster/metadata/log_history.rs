@@ -11,9 +11,6 @@ use highwater_wire::v1::LostOffsets;
 
 use crate::cluster::GroupId;
 
-/// The feature level from which the history is recorded.
-pub(crate) const LOG_HISTORY_LEVEL: u32 = 6;
-
 /// Maximum number of per-topic producer id floors. On overflow, the lowest is removed and applied
 /// to all topics.
 const FLOORS_MAX: usize = 1_024;

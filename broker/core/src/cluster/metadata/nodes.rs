@@ -6,21 +6,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::{
     FoundingMember, JoinNode, MetadataOutcome, NodeImage, NodeStarted, RaiseFeatureLevel,
     ReplaceMetadataReplica, SetReplicationRates,
 };
 
 use super::{Metadata, rejected};
-use crate::cluster::metadata::log_history::LOG_HISTORY_LEVEL;
 use crate::cluster::planner::{Candidate, VOTERS_MAX, choose_voters};
 use crate::cluster::{NodeId, ReplicaId, ReplicationRates};
-
-/// The feature level from which the addresses of removed nodes are kept.
-const REMOVED_ADDRESSES_LEVEL: u32 = 4;
-
-/// The feature level from which a dead node can stop being a member without being removed.
-pub(crate) const REPLACED_LEVEL: u32 = 9;
 
 /// Maximum number of members. As many replaced nodes may return.
 const NODES_MAX: usize = 1_000;
@@ -111,7 +105,8 @@ impl Metadata {
                 "the cluster's nodes have changed; check their levels first",
             );
         }
-        if self.feature_level < LOG_HISTORY_LEVEL && raise.to >= LOG_HISTORY_LEVEL {
+        if self.feature_level < feature_level::LOG_HISTORY && raise.to >= feature_level::LOG_HISTORY
+        {
             Arc::make_mut(&mut self.log_history).begin(self.next_producer_id);
             self.epoch_floors.assume_unknown_deletions();
         }
@@ -392,7 +387,7 @@ impl Metadata {
         self.replication_rates.remove_node(id);
         self.balance.forget_node(id);
         // Nodes at a lower level would drop the address, and their snapshots would differ.
-        if self.feature_level >= REMOVED_ADDRESSES_LEVEL {
+        if self.feature_level >= feature_level::REMOVED_ADDRESSES {
             self.removed_addresses.extend(removed.map(|node| (id, node.internal_address)));
         }
     }

@@ -8,9 +8,6 @@ use highwater_wire::internal::MetadataOutcome;
 
 use super::Metadata;
 
-/// The feature level from which rejections are recorded.
-pub(crate) const REJECTED_TOPICS_LEVEL: u32 = 6;
-
 /// Maximum number of names. On overflow, the one that was rejected longest ago is removed.
 const REJECTED_TOPICS_MAX: usize = if cfg!(test) { 4 } else { 10_000 };
 

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::DeleteTopic;
 
 use super::Metadata;
-
-/// The feature level from which tombstones have names, and topics have creation times.
-pub(crate) const SUCCESSORS_LEVEL: u32 = 9;
 
 /// The topic that now has the name of a deleted one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,13 +23,13 @@ impl Metadata {
     }
 
     pub(super) fn record_creation_time(&mut self, name: &str, time_ms: Option<i64>) {
-        if self.feature_level >= SUCCESSORS_LEVEL {
+        if self.feature_level >= feature_level::SUCCESSORS {
             self.topic_creation_times_ms.insert(name.to_owned(), time_ms.unwrap_or_default());
         }
     }
 
     pub(super) fn add_tombstone(&mut self, delete: &DeleteTopic) {
-        let name = (self.feature_level >= SUCCESSORS_LEVEL).then(|| delete.name.clone());
+        let name = (self.feature_level >= feature_level::SUCCESSORS).then(|| delete.name.clone());
         self.deleted_topic_ids.insert(delete.id.clone(), name);
         self.topic_creation_times_ms.remove(&delete.name);
     }
@@ -49,7 +47,8 @@ mod tests {
     #[test]
     fn successor_is_the_topic_that_has_the_name_now() {
         let delete = |id: &str| DeleteTopic { name: "orders".into(), id: id.into() };
-        let mut metadata = Metadata { feature_level: SUCCESSORS_LEVEL, ..Metadata::default() };
+        let mut metadata =
+            Metadata { feature_level: feature_level::SUCCESSORS, ..Metadata::default() };
         metadata.record_creation_time("orders", Some(1));
         metadata.add_tombstone(&delete("first"));
         assert_eq!(metadata.successor_of("first"), None);
@@ -63,7 +62,8 @@ mod tests {
 
     #[test]
     fn older_feature_level_stores_neither_names_nor_times() {
-        let mut metadata = Metadata { feature_level: SUCCESSORS_LEVEL - 1, ..Metadata::default() };
+        let mut metadata =
+            Metadata { feature_level: feature_level::SUCCESSORS - 1, ..Metadata::default() };
         metadata.add_tombstone(&DeleteTopic { name: "orders".into(), id: "first".into() });
         metadata.record_creation_time("orders", Some(2));
         let image = metadata.to_image();

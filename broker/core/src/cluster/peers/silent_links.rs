@@ -2,15 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::NodeStatus;
 
 use super::statuses::NodeStatuses;
 use crate::cluster::NodeId;
 use crate::cluster::node::Node;
-
-/// The feature level from which a node relays its own direction of a link. If only one direction
-/// were repaired, a node that receives nothing would appear alive.
-const RELAY_LEVEL: u32 = 8;
 
 impl Node {
     /// Returns the peers to or from which no messages arrive, each with the nodes that report a
@@ -18,7 +15,7 @@ impl Node {
     #[doc(hidden)]
     pub fn silent_links(&self) -> BTreeMap<NodeId, Vec<NodeId>> {
         let mut links = self.node_statuses().silent_links();
-        links.retain(|peer, _| self.feature_level_of(*peer) >= RELAY_LEVEL);
+        links.retain(|peer, _| self.feature_level_of(*peer) >= feature_level::RELAY);
         links
     }
 

@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_storage::StorageError;
+use highwater_wire::feature_level;
 use highwater_wire::internal::{NodeStatus, PeerBatch, SilentPeer};
 
 use super::statuses::NodeStatuses;
 use crate::cluster::health::own::cannot_create_replicas;
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::node::Node;
 use crate::cluster::placement::arriving;
 use crate::cluster::{GroupId, NodeId};
@@ -63,7 +63,7 @@ impl Node {
         match reported {
             Some(rate) => rate,
             // The lowest limit, until its first status arrives.
-            None if node != self.id() && self.feature_level_of(node) >= BALANCE_LEVEL => 1,
+            None if node != self.id() && self.feature_level_of(node) >= feature_level::BALANCE => 1,
             None => self.inner.balance_policy.move_bytes_per_s,
         }
     }

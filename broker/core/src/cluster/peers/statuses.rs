@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::{NodeStatus, SilentPeer};
 
 use crate::cluster::metadata::Metadata;
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::planner::{Disk, NodeFacts};
 use crate::cluster::{GroupId, NodeId};
 use crate::findings::{Finding, Kind, Step, format_list};
@@ -287,7 +287,7 @@ impl NodeStatuses {
     /// Describes every member for the planner.
     pub(crate) fn facts(&self, metadata: &Metadata, now_ms: i64) -> Vec<NodeFacts> {
         let (listeners, is_reporting) =
-            (self.needed_listeners(metadata), metadata.feature_level >= BALANCE_LEVEL);
+            (self.needed_listeners(metadata), metadata.feature_level >= feature_level::BALANCE);
         let has_store = metadata.tiering.topics().next().is_some()
             && self.by_node.values().any(|status| !status.lacks_store);
         let facts = metadata.nodes.values().map(|node| {

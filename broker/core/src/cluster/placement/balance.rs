@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{ReassignPartitions, SetMaintenance};
 use highwater_wire::v1::{self, MoveReason};
@@ -12,7 +13,7 @@ use highwater_wire::v1::{self, MoveReason};
 use super::moves::{Balancer, Move};
 use super::replication::{CONCURRENT_PROPOSALS_MAX, ReplicaSet};
 use super::report::{BalanceReport, CachedReport};
-use crate::cluster::metadata::balance::{BALANCE_LEVEL, is_for_balance};
+use crate::cluster::metadata::balance::is_for_balance;
 use crate::cluster::node::Node;
 use crate::cluster::proposals::commands::command;
 use crate::cluster::{METADATA_GROUP, NodeId, PartitionView};
@@ -89,7 +90,7 @@ impl Node {
         let metadata = Arc::clone(&state.metadata);
         let plan = move || state.plan(&BTreeSet::new(), Some(Balancer::Operator)).moves;
         let moves = self.run_blocking(plan).await;
-        let count = match metadata.feature_level >= BALANCE_LEVEL {
+        let count = match metadata.feature_level >= feature_level::BALANCE {
             _ if !execute => 0,
             true => MOVES_PER_CALL_MAX,
             false => SINGLE_MOVES_PER_CALL_MAX,
@@ -109,7 +110,7 @@ impl Node {
             return Ok(0);
         }
         let commands = moves.iter().map(Move::to_command);
-        let commands: Vec<Command> = match self.metadata().feature_level >= BALANCE_LEVEL {
+        let commands: Vec<Command> = match self.metadata().feature_level >= feature_level::BALANCE {
             true => {
                 vec![Command::ReassignPartitions(ReassignPartitions { moves: commands.collect() })]
             }
@@ -144,7 +145,7 @@ impl Node {
             .reason()
         {
             MoveReason::Assignment => true,
-            MoveReason::Unspecified => state.metadata.feature_level < BALANCE_LEVEL,
+            MoveReason::Unspecified => state.metadata.feature_level < feature_level::BALANCE,
             reason => is_for_balance(reason),
         };
         let can_return = |set: &ReplicaSet| {

@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::v1::MoveReason;
 
 use super::stalls::STALLED_AFTER;
 use super::{ClusterState, arriving};
-use crate::cluster::metadata::REPLACED_LEVEL;
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::planner::{Candidate, NodeFacts, Purpose, Unfit, choose_voters};
 use crate::cluster::{NodeId, PartitionView, ReplicaId};
 
@@ -94,7 +93,7 @@ impl ClusterState {
 
     /// Whether a node should stop being a member, once it has no vote and is down.
     pub(crate) fn is_obsolete(&self, node: &NodeFacts) -> bool {
-        self.metadata.feature_level >= REPLACED_LEVEL
+        self.metadata.feature_level >= feature_level::REPLACED
             && self.metadata.balance.is_on
             && !node.is_leaving
             && self.is_vacated(node)
@@ -204,7 +203,7 @@ impl ClusterState {
     /// Returns the voters that the metadata group should have, if they are not its target yet.
     /// `awaited` are the replicas for which its change to that target waits.
     pub(crate) fn better_voters(&self, awaited: &[ReplicaId]) -> Option<BTreeSet<NodeId>> {
-        if self.metadata.feature_level < BALANCE_LEVEL {
+        if self.metadata.feature_level < feature_level::BALANCE {
             return None;
         }
         let current: BTreeSet<NodeId> = self.metadata.metadata_voters().collect();

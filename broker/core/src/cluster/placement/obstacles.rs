@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_wire::feature_level;
+
 use super::caution::{Pause, Wait, WideOutage};
 use super::moves::{Balancer, Plan, Stuck};
 use super::throttle::kafka::lowest_kafka_rate;
 use super::{ClusterState, arriving};
 use crate::cluster::NodeId;
-use crate::cluster::metadata::balance::{BALANCE_LEVEL, DEPARTURE_MS, is_automatic};
+use crate::cluster::metadata::balance::{DEPARTURE_MS, is_automatic};
 use crate::cluster::planner::{NodeFacts, Purpose, Unfit};
 use crate::findings::{Finding, Kind, Step, count, format_list};
 use crate::time::rounded;
@@ -174,7 +176,7 @@ impl ClusterState {
         let automatic = || plan.moves.iter().filter(|it| is_automatic(it.cause));
         let replicas: usize = automatic().map(|it| it.added.len()).sum();
         let leaders = automatic().filter(|it| it.from.first() != it.to.first()).count();
-        let is_upgrading = self.metadata.feature_level < BALANCE_LEVEL;
+        let is_upgrading = self.metadata.feature_level < feature_level::BALANCE;
         let first = if is_upgrading { "after the upgrade is finalized, " } else { "" };
         let absent = match self.pause() {
             Some(Pause::NodeDown(node)) => Some(format!("node {node} is down")),

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_wire::feature_level;
+
 use super::ClusterState;
 use super::moves::Plan;
 use crate::cluster::NodeId;
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::findings::{Finding, Kind, format_list};
 
 /// Returns one spelling for the rack names that people mistake for each other.
@@ -98,7 +99,7 @@ impl ClusterState {
         });
         let voters: Vec<NodeId> = self.metadata.metadata_voters().collect();
         let has_old_voters =
-            self.metadata.feature_level < BALANCE_LEVEL && self.has_rack_majority(&voters);
+            self.metadata.feature_level < feature_level::BALANCE && self.has_rack_majority(&voters);
         let votes = has_old_voters.then(|| {
             let cause =
                 "one rack has most of the metadata group's voters, and the cluster stops if it fails";

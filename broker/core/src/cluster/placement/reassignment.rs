@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{FinishReassignment, ReassignPartition};
 use highwater_wire::v1::MoveReason;
@@ -16,7 +17,6 @@ use tokio::sync::Semaphore;
 use super::moves::cause;
 use super::stalls::Mark;
 use super::{ClusterState, desired_replicas};
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::node::Node;
 use crate::cluster::planner::{Purpose, Unfit};
 use crate::cluster::proposals::commands::command;
@@ -318,7 +318,7 @@ impl Node {
         }
         let state = self.survey_all_nodes(vec![partition.group]).await?;
         // Without a leader nothing is copied, and a move may be the way to a recovery.
-        if state.metadata.feature_level >= BALANCE_LEVEL
+        if state.metadata.feature_level >= feature_level::BALANCE
             && !state.loads.is_reported(partition.group)
             && self.has_confirmed_leader(partition.group).await
         {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use highwater_wire::feature_level;
 use highwater_wire::internal::{GetMembersRequest, GetMembersResponse, ReplicaLoad};
 
 use super::loads::{Loads, Traffic};
 use super::{ClusterState, arriving};
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::node::Node;
 use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
@@ -47,7 +47,7 @@ impl Node {
             node == self.id()
                 || ((self.is_connected(node) || !statuses.by_node.contains_key(&node))
                     && statuses.reaches(node)
-                    && self.feature_level_of(node) >= BALANCE_LEVEL)
+                    && self.feature_level_of(node) >= feature_level::BALANCE)
         };
         let requests =
             view.nodes.values().filter(|node| is_asked(node.id)).map(|node| async move {
@@ -76,7 +76,7 @@ impl Node {
                 self.inner.statuses.record(node, status);
             }
         }
-        loads.is_complete = is_complete && metadata.feature_level >= BALANCE_LEVEL;
+        loads.is_complete = is_complete && metadata.feature_level >= feature_level::BALANCE;
         let loads = Arc::new(loads);
         if is_complete {
             *self.inner.surveys.last.lock() = Arc::clone(&loads);

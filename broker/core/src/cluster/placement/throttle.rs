@@ -12,6 +12,7 @@ mod shaper;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{PeerBatch, SetReplicationRates};
 
@@ -26,8 +27,6 @@ use crate::cluster::proposals::commands::command;
 use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
 
-/// The feature level from which rates are stored.
-pub(crate) const THROTTLE_LEVEL: u32 = 6;
 /// Interval at which held messages are released.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -45,7 +44,7 @@ impl Node {
         change: SetReplicationRates,
     ) -> Result<(), BrokerError> {
         // Kafka's tool clears the rates after every reassignment, also during an upgrade.
-        if change.set.is_empty() && self.metadata().feature_level < THROTTLE_LEVEL {
+        if change.set.is_empty() && self.metadata().feature_level < feature_level::THROTTLE {
             return Ok(());
         }
         self.propose_command(command(Command::SetReplicationRates(change))).await.map(drop)

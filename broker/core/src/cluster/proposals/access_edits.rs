@@ -1,5 +1,6 @@
 //! Proposes edits of users, rules and quotas, in the form that the cluster's feature level allows.
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::edit_access::Edit;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{ChangeAccess, EditAccess, RightImage};
@@ -7,18 +8,14 @@ use highwater_wire::internal::{ChangeAccess, EditAccess, RightImage};
 use super::commands::command;
 use crate::access::Access;
 use crate::access::rights::is_native_type;
-use crate::cluster::metadata::CHECKED_COMMANDS_LEVEL;
 use crate::cluster::node::Node;
 use crate::error::{BrokerError, check_feature_level};
-
-/// The feature level that rules on queues and subjects need.
-const NATIVE_RULES_LEVEL: u32 = 6;
 
 impl Node {
     /// Applies an edit, and returns the rules that it removed by name or by filter.
     #[doc(hidden)]
     pub async fn edit_access(&self, edit: Edit) -> Result<Vec<RightImage>, BrokerError> {
-        if self.shared_member_view()?.feature_level >= CHECKED_COMMANDS_LEVEL {
+        if self.shared_member_view()?.feature_level >= feature_level::CHECKED_COMMANDS {
             let edit = Command::EditAccess(EditAccess { edit: Some(edit) });
             return Ok(self.propose_command(command(edit)).await?.removed_rules);
         }
@@ -32,7 +29,7 @@ impl Node {
         Ok(removed_rules)
     }
 
-    /// Returns the command's form of an edit below [`CHECKED_COMMANDS_LEVEL`].
+    /// Returns the command's form of an edit below `feature_level::CHECKED_COMMANDS`.
     pub(super) fn precomputed_change(
         &self,
         access: &Access,
@@ -42,7 +39,7 @@ impl Node {
         if change.rights.iter().any(|rule| is_native_type(rule.kind)) {
             check_feature_level(
                 "this type of permission",
-                NATIVE_RULES_LEVEL,
+                feature_level::NATIVE_RULES,
                 self.feature_level(),
             )?;
         }

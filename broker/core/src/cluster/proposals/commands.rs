@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
     self, Authorization, MetadataCommand, MetadataOutcome, PartitionPlacement,
@@ -13,29 +14,20 @@ use highwater_wire::internal::{
 use prost::Message;
 
 use crate::cluster::forwarding::{REQUEST_TIMEOUT, RetryMode, prerequisite_failed, response_lost};
-use crate::cluster::membership::runs::RUNS_LEVEL;
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
-use crate::cluster::metadata::log_history::LOG_HISTORY_LEVEL;
-use crate::cluster::metadata::{CHECKED_COMMANDS_LEVEL, REJECTED_TOPICS_LEVEL, REQUEST_EXPIRED};
+use crate::cluster::metadata::REQUEST_EXPIRED;
 use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
-use crate::cluster::placement::throttle::THROTTLE_LEVEL;
-use crate::cluster::settings::cluster_config::{CLUSTER_CONFIG_LEVEL, ClusterConfig};
+use crate::cluster::settings::cluster_config::ClusterConfig;
 use crate::cluster::settings::group_config;
 use crate::cluster::settings::names::check_topic_name;
-use crate::cluster::settings::queue_settings::{FILTERS_LEVEL, QueueSettings};
-use crate::cluster::settings::topic_patterns::{EXCLUSIONS_LEVEL, has_exclusion};
-use crate::cluster::topic_config::TIERING_LEVEL;
+use crate::cluster::settings::queue_settings::QueueSettings;
+use crate::cluster::settings::topic_patterns::has_exclusion;
 use crate::cluster::view::TopicView;
-use crate::cluster::view::kept_filters::KEPT_FILTERS_LEVEL;
-use crate::cluster::view::queues::QUEUES_LEVEL;
-use crate::cluster::view::remote_ownership::OWNERSHIP_LEVEL;
-use crate::cluster::{GroupId, METADATA_GROUP, MIRRORS_LEVEL, NodeId, QueueOrder};
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId, QueueOrder};
 use crate::error::{
     Argument, BrokerError, CapacityLimit, MirrorErrorKind, QueueErrorKind, check_feature_level,
 };
 use crate::open_files;
-use crate::replica::DIGESTS_LEVEL;
 
 /// Timeout for a new topic's leader elections. The topic is created even if they time out.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,7 +43,7 @@ impl Node {
     /// Adds the preconditions that the state machine checks before applying the command.
     pub(super) fn add_checks(&self, command: &mut MetadataCommand) {
         let metadata = self.metadata();
-        if metadata.feature_level < CHECKED_COMMANDS_LEVEL {
+        if metadata.feature_level < feature_level::CHECKED_COMMANDS {
             return;
         }
         if let Some(authorization) = &self.authorization {
@@ -166,7 +158,7 @@ impl Node {
         if self.has_abandoned_metadata() && !is_recovery {
             return Err(BrokerError::NotReady { why: "the metadata is being recovered".into() });
         }
-        if self.metadata().feature_level >= TIERING_LEVEL {
+        if self.metadata().feature_level >= feature_level::TIERING {
             command.time_ms = Some(self.inner.deps.clock.wall_ms());
         }
         let outcome = replica.command(command.encode_to_vec().into()).await?;
@@ -450,9 +442,9 @@ impl Node {
         gaps: Vec<highwater_wire::v1::LostOffsets>,
     ) -> Result<(), BrokerError> {
         let (gaps, has_all_gaps) = match self.metadata().feature_level {
-            ..LOG_HISTORY_LEVEL => return Ok(()),
-            LOG_HISTORY_LEVEL..DIGESTS_LEVEL => (Vec::new(), false),
-            DIGESTS_LEVEL.. => (gaps, true),
+            ..feature_level::LOG_HISTORY => return Ok(()),
+            feature_level::LOG_HISTORY..feature_level::DIGESTS => (Vec::new(), false),
+            feature_level::DIGESTS.. => (gaps, true),
         };
         let record =
             internal::RecordRecovery { group_id, leader_epoch, end_offset, gaps, has_all_gaps };
@@ -475,7 +467,7 @@ pub fn check_partitions(topic: &TopicView, requested: u32) -> Result<u32, Broker
 /// new field that a state machine must not ignore, requires a new level.
 pub(super) fn needed_level(command: &Command) -> u32 {
     match command {
-        Command::NodeStarted(started) if started.is_restored => RUNS_LEVEL,
+        Command::NodeStarted(started) if started.is_restored => feature_level::RUNS,
         Command::CreateTopic(_)
         | Command::UpdateTopic(_)
         | Command::DeleteTopic(_)
@@ -498,35 +490,37 @@ pub(super) fn needed_level(command: &Command) -> u32 {
         Command::SetBalancing(_)
         | Command::SetVoters(_)
         | Command::SetMaintenance(_)
-        | Command::ReassignPartitions(_) => BALANCE_LEVEL,
-        Command::MarkReplaced(_) => crate::cluster::metadata::REPLACED_LEVEL,
-        Command::SetReplicationRates(_) => THROTTLE_LEVEL,
+        | Command::ReassignPartitions(_) => feature_level::BALANCE,
+        Command::MarkReplaced(_) => feature_level::REPLACED,
+        Command::SetReplicationRates(_) => feature_level::THROTTLE,
         Command::SetGroupConfig(change) => group_config::needed_level(change),
-        Command::SetClusterConfig(_) => CLUSTER_CONFIG_LEVEL,
-        Command::RecordRecovery(record) if record.has_all_gaps => DIGESTS_LEVEL,
-        Command::RecordRecovery(_) => LOG_HISTORY_LEVEL,
-        Command::EditAccess(_) => CHECKED_COMMANDS_LEVEL,
-        Command::RejectTopic(_) => REJECTED_TOPICS_LEVEL,
-        Command::CreateMirror(it) if has_exclusion(&it.patterns) => EXCLUSIONS_LEVEL,
+        Command::SetClusterConfig(_) => feature_level::CLUSTER_CONFIG,
+        Command::RecordRecovery(record) if record.has_all_gaps => feature_level::DIGESTS,
+        Command::RecordRecovery(_) => feature_level::LOG_HISTORY,
+        Command::EditAccess(_) => feature_level::CHECKED_COMMANDS,
+        Command::RejectTopic(_) => feature_level::REJECTED_TOPICS,
+        Command::CreateMirror(it) if has_exclusion(&it.patterns) => feature_level::EXCLUSIONS,
         Command::ChangeMirror(internal::ChangeMirror {
             change: Some(internal::change_mirror::Change::SetPatterns(it)),
             ..
-        }) if has_exclusion(&it.patterns) => EXCLUSIONS_LEVEL,
+        }) if has_exclusion(&it.patterns) => feature_level::EXCLUSIONS,
         Command::ChangeMirror(change) => super::mirror_commands::needed_level(change),
-        Command::CreateMirror(_) | Command::FailMirroredTopic(_) => MIRRORS_LEVEL,
-        Command::RecordRemoteUrl(_) | Command::ForgetRemoteTopic(_) => TIERING_LEVEL,
-        Command::ChangeRemoteOwnership(_) => OWNERSHIP_LEVEL,
-        Command::CreateQueue(it) if !it.kept_filters.is_empty() => KEPT_FILTERS_LEVEL,
-        Command::UpdateQueue(it) if it.kept.is_some() => KEPT_FILTERS_LEVEL,
+        Command::CreateMirror(_) | Command::FailMirroredTopic(_) => feature_level::MIRRORS,
+        Command::RecordRemoteUrl(_) | Command::ForgetRemoteTopic(_) => feature_level::TIERING,
+        Command::ChangeRemoteOwnership(_) => feature_level::OWNERSHIP,
+        Command::CreateQueue(it) if !it.kept_filters.is_empty() => feature_level::KEPT_FILTERS,
+        Command::UpdateQueue(it) if it.kept.is_some() => feature_level::KEPT_FILTERS,
         Command::CreateQueue(it) if it.settings.contains_key(QueueSettings::FILTER) => {
-            FILTERS_LEVEL
+            feature_level::FILTERS
         }
         Command::UpdateQueue(it)
             if it.set.keys().chain(&it.unset).any(|key| key == QueueSettings::FILTER) =>
         {
-            FILTERS_LEVEL
+            feature_level::FILTERS
         }
-        Command::CreateQueue(_) | Command::UpdateQueue(_) | Command::DeleteQueue(_) => QUEUES_LEVEL,
+        Command::CreateQueue(_) | Command::UpdateQueue(_) | Command::DeleteQueue(_) => {
+            feature_level::QUEUES
+        }
     }
 }
 

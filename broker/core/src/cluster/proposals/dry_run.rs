@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::edit_access::Edit;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{AddPartitions, CreateTopic, EditAccess, PartitionPlacement};
 
 use super::commands::{check_level, check_partitions, command, needed_level, outcome_to_result};
-use crate::cluster::metadata::{CHECKED_COMMANDS_LEVEL, Metadata};
+use crate::cluster::metadata::Metadata;
 use crate::cluster::{Node, SharedView, TopicView, topic_config};
 use crate::error::BrokerError;
 
@@ -60,7 +61,7 @@ impl DryRun {
 
     /// Fails as [`Node::edit_access`] would.
     pub fn edit_access(&mut self, node: &Node, edit: Edit) -> Result<(), BrokerError> {
-        if self.metadata.feature_level >= CHECKED_COMMANDS_LEVEL {
+        if self.metadata.feature_level >= feature_level::CHECKED_COMMANDS {
             return self.apply(node, Command::EditAccess(EditAccess { edit: Some(edit) }));
         }
         let change = node.precomputed_change(&self.metadata.access, &edit)?;

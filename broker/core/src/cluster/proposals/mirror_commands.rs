@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::change_mirror::Change;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
@@ -12,9 +13,7 @@ use highwater_wire::internal::{
 
 use super::commands::command;
 use crate::cluster::node::Node;
-use crate::cluster::{
-    MIRROR_RECORDS_LEVEL, MIRRORS_LEVEL, MirrorStop, MirrorView, MirroredTopic, TopicPatterns,
-};
+use crate::cluster::{MirrorStop, MirrorView, MirroredTopic, TopicPatterns};
 use crate::error::BrokerError;
 
 /// Round numbers in one reservation. A metadata index has at most 53 bits, so they fit in 63.
@@ -30,7 +29,7 @@ pub(super) fn needed_level(command: &ChangeMirror) -> u32 {
         Some(Change::Finish(finish)) => !finish.suspended.is_empty(),
         _ => false,
     };
-    if has_records { MIRROR_RECORDS_LEVEL } else { MIRRORS_LEVEL }
+    if has_records { feature_level::MIRROR_RECORDS } else { feature_level::MIRRORS }
 }
 
 impl Node {

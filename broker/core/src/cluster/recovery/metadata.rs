@@ -5,11 +5,11 @@
 //! other node then replaces its replica with the one that `RecoverMetadata` assigned to it.
 
 use highwater_storage::Identity;
+use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{JoinClusterResponse, RecoverMetadata};
 
 use super::recovery_error;
-use crate::cluster::metadata::RECOVERY_LEVEL;
 use crate::cluster::node::Node;
 use crate::cluster::peer::PeerState;
 use crate::cluster::proposals::commands::command;
@@ -24,14 +24,17 @@ impl Node {
         let alive = self.other_nodes().into_keys().filter(|node| self.is_alive(*node));
         let levels = alive.map(|node| (node, self.inner.peers.level(node)));
         let levels = levels.chain([(self.id(), self.inner.deps.feature_level)]);
-        let too_old: Vec<NodeId> =
-            levels.filter(|(_, level)| *level < RECOVERY_LEVEL).map(|(node, _)| node).collect();
+        let too_old: Vec<NodeId> = levels
+            .filter(|(_, level)| *level < feature_level::RECOVERY)
+            .map(|(node, _)| node)
+            .collect();
         if too_old.is_empty() {
             return Ok(());
         }
         Err(recovery_error(format!(
-            "recovering the metadata needs feature level {RECOVERY_LEVEL}, and node {} runs an \
-             older version; upgrade or stop it first",
+            "recovering the metadata needs feature level {}, and node {} runs an older version; \
+             upgrade or stop it first",
+            feature_level::RECOVERY,
             format_list(&too_old)
         )))
     }

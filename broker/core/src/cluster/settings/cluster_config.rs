@@ -4,13 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::SetClusterConfig;
 
 use crate::cluster::topic_config::changed;
 use crate::error::{Argument, BrokerError, feature_level_message};
-
-/// The feature level from which all nodes know these settings, and the related ones of groups.
-pub(crate) const CLUSTER_CONFIG_LEVEL: u32 = 7;
 
 /// The name under which the brokers' settings are stored. No subscription has it.
 pub const BROKERS: &str = "";
@@ -25,10 +23,10 @@ const SUBSCRIPTIONS_MAX: usize = 100;
 
 /// Rejects a key that older nodes of a cluster at `level` would not know.
 pub fn check_key_level(key: &str, level: u32) -> Result<(), BrokerError> {
-    if level >= CLUSTER_CONFIG_LEVEL {
+    if level >= feature_level::CLUSTER_CONFIG {
         return Ok(());
     }
-    let why = feature_level_message("this setting", CLUSTER_CONFIG_LEVEL, level);
+    let why = feature_level_message("this setting", feature_level::CLUSTER_CONFIG, level);
     Err(Argument::TopicConfig.error_for(key, why))
 }
 

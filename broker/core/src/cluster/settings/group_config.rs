@@ -8,20 +8,18 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::{DeadLetterUsers, SetGroupConfig};
 use highwater_wire::typed::{excerpt, suggestion};
 
-use super::cluster_config::{CLUSTER_CONFIG_LEVEL, check_key_level};
+use super::cluster_config::check_key_level;
 use super::names::check_topic_name;
 use crate::access::dead_letters::update_users;
 use crate::cluster::topic_config::{Setting, ValueKind};
 use crate::error::{Argument, BrokerError};
 use crate::internal_topics::is_internal;
 
-/// The feature level from which the configuration of groups is stored.
-const GROUP_CONFIG_LEVEL: u32 = 6;
-
-/// The keys that need [`CLUSTER_CONFIG_LEVEL`].
+/// The keys that need `feature_level::CLUSTER_CONFIG`.
 const NEWER_KEYS: [&str; 3] = [CONSUMER_INTERVAL, CONSUMER_TIMEOUT, COPY_RECORDS];
 
 /// Number of a consumer's heartbeats per session timeout, unless the interval is set.
@@ -223,15 +221,17 @@ fn invalid(key: &str, why: String) -> BrokerError {
 pub(crate) fn needed_level(change: &SetGroupConfig) -> u32 {
     let mut keys = change.set.keys().chain(&change.unset);
     match keys.any(|key| NEWER_KEYS.contains(&key.as_str())) {
-        true => CLUSTER_CONFIG_LEVEL,
-        false => GROUP_CONFIG_LEVEL,
+        true => feature_level::CLUSTER_CONFIG,
+        false => feature_level::GROUP_CONFIG,
     }
 }
 
 /// Restricts a change to the keys that all nodes of a cluster at `level` know. Others cannot have
 /// been set, so resetting them is unnecessary.
 pub fn adapt_to_level(change: &mut SetGroupConfig, level: u32) -> Result<(), BrokerError> {
-    change.unset.retain(|key| level >= CLUSTER_CONFIG_LEVEL || !NEWER_KEYS.contains(&key.as_str()));
+    change.unset.retain(|key| {
+        level >= feature_level::CLUSTER_CONFIG || !NEWER_KEYS.contains(&key.as_str())
+    });
     let mut newer = NEWER_KEYS.into_iter().filter(|key| change.set.contains_key(*key));
     newer.try_for_each(|key| check_key_level(key, level))
 }

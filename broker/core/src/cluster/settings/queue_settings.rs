@@ -16,9 +16,6 @@ use super::names::check_topic_name;
 use crate::error::BrokerError;
 use crate::internal_topics::is_internal;
 
-/// The feature level from which queues and subscriptions may have filters.
-pub const FILTERS_LEVEL: u32 = 7;
-
 const HOUR: Duration = Duration::from_secs(3_600);
 const LOCKS: RangeInclusive<Duration> = Duration::from_millis(100)..=HOUR.saturating_mul(12);
 /// The valid backoffs, and the delays that a worker may request.
@@ -92,7 +89,7 @@ pub struct QueueSettings {
 }
 
 impl QueueSettings {
-    /// The key of the filter, which nodes below [`FILTERS_LEVEL`] reject.
+    /// The key of the filter, which nodes below `feature_level::FILTERS` reject.
     pub const FILTER: &str = "filter";
 
     /// The defaults of the queue with this name.

@@ -8,8 +8,6 @@ use crate::error::BrokerError;
 use crate::internal_topics::is_internal;
 
 const PATTERNS_MAX: usize = 1_000;
-/// The feature level that a stored exclusion requires. An older node would copy its topics.
-pub(crate) const EXCLUSIONS_LEVEL: u32 = 8;
 
 /// Topics in which other systems keep their own state: Confluent's registry and Kafka's brokers.
 const FOREIGN_INTERNAL_TOPICS: [&str; 4] =

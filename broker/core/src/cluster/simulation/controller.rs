@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{MembersChange, MetadataVoterSet, ReassignPartitions, RetireNode};
 use rand::Rng;
@@ -14,7 +15,6 @@ use super::world::World;
 use crate::cluster::NodeId;
 use crate::cluster::membership::controller::plan::{MemberAction, MoveQueue, member_action};
 use crate::cluster::metadata::MetadataTarget;
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::placement::loads::Loads;
 use crate::cluster::placement::moves::Move;
 use crate::replica::Step;
@@ -68,7 +68,7 @@ impl Controller {
         ) {
             Some(MemberAction::SetVoters(chosen)) => {
                 assert!(
-                    world.metadata.feature_level >= BALANCE_LEVEL,
+                    world.metadata.feature_level >= feature_level::BALANCE,
                     "old nodes cannot read this"
                 );
                 world.record("voters chosen", format!("{chosen:?}"));
@@ -142,7 +142,7 @@ pub(super) fn start_moves(
         return 0;
     }
     let (before, commands) = (Arc::clone(&world.metadata), moves.iter().map(Move::to_command));
-    if before.feature_level >= BALANCE_LEVEL {
+    if before.feature_level >= feature_level::BALANCE {
         world.commit(Command::ReassignPartitions(ReassignPartitions { moves: commands.collect() }));
     } else {
         commands.for_each(|reassign| world.commit(Command::ReassignPartition(reassign)));

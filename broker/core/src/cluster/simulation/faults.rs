@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
     AdmitNode, CreateTopic, DeleteTopic, DrainNode, JoinNode, RaiseFeatureLevel, SetMaintenance,
@@ -17,7 +18,6 @@ use super::machines::{BrokenLink, Defect};
 use super::oracle::{Oracle, Starter};
 use super::world::{GIB, INTERNAL_REPLICAS, LEVEL, World};
 use crate::cluster::NodeId;
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::placement::moves::{Balancer, Move, cause};
 use crate::internal_topics::is_internal;
 
@@ -150,7 +150,8 @@ fn break_links(world: &mut World, event: &'static str, links: &[(NodeId, NodeId)
 }
 
 fn run_command(world: &mut World, oracle: &mut Oracle) {
-    let (node_id, has_level) = (some_member(world), world.metadata.feature_level >= BALANCE_LEVEL);
+    let (node_id, has_level) =
+        (some_member(world), world.metadata.feature_level >= feature_level::BALANCE);
     match world.random.random_range(0..24) {
         0..4 => create_random_topic(world),
         4 => delete_topic(world),

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_wire::feature_level;
 use highwater_wire::v1::MoveReason;
 
 use super::STEP_S;
 use super::machines::Defect;
 use super::world::{GIB, PROBATION_S_MAX, World, nodes_of};
 use crate::cluster::metadata::Metadata;
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::placement::moves::Move;
 use crate::cluster::{GroupId, NodeId, PartitionView};
 use crate::findings::{Kind, Severity};
@@ -185,7 +185,8 @@ impl Oracle {
                     self.check_replacement(world, &change);
                 }
             }
-            let is_planned = starter != Starter::User && after.feature_level >= BALANCE_LEVEL;
+            let is_planned =
+                starter != Starter::User && after.feature_level >= feature_level::BALANCE;
             let is_for_balance = is_planned && (is_balancing || starter == Starter::Operator);
             self.moves.insert(new.group, Started { is_planned, is_for_balance });
             count += 1;
@@ -428,7 +429,7 @@ fn has_three_racks(world: &World, nodes: impl Iterator<Item = NodeId>) -> bool {
 
 /// C1: finds the faults of the metadata group's voters.
 fn vote_concerns(world: &World) -> Vec<Concern> {
-    if world.metadata.feature_level < BALANCE_LEVEL {
+    if world.metadata.feature_level < feature_level::BALANCE {
         return Vec::new();
     }
     let (voters, healthy) =

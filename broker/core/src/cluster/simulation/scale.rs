@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
     CreateTopic, FinishReassignment, Founding, MetadataCommand, PartitionPlacement,
@@ -13,7 +14,6 @@ use highwater_wire::internal::{
 use super::world::{INTERNAL_REPLICAS, member};
 use crate::cluster::membership::controller::plan::{MoveQueue, Occasion};
 use crate::cluster::metadata::Metadata;
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
 use crate::cluster::placement::ClusterState;
 use crate::cluster::placement::loads::Loads;
 use crate::cluster::placement::moves::Move;
@@ -30,7 +30,7 @@ fn state_of(cluster: &Cluster) -> ClusterState {
     let members = cluster.nodes.iter().map(|node| member(node.id, node.rack.chars().next()));
     let founding = Founding {
         members: members.collect(),
-        feature_level: BALANCE_LEVEL,
+        feature_level: feature_level::BALANCE,
         ..Founding::default()
     };
     let metadata = Metadata::bootstrapped(&founding);

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
     Founding, FoundingMember, ListenerAddress, MetadataCommand, NodeStarted,
@@ -18,8 +19,7 @@ use tokio::sync::watch;
 
 use super::logs::Log;
 use super::machines::{Defect, KAFKA_LISTENER, Machine, Machines};
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
-use crate::cluster::metadata::{Metadata, MetadataMachine, REPLACED_LEVEL};
+use crate::cluster::metadata::{Metadata, MetadataMachine};
 use crate::cluster::placement::ClusterState;
 use crate::cluster::placement::loads::Loads;
 use crate::cluster::{BalancePolicy, GroupId, NodeId, PartitionView, command};
@@ -29,7 +29,7 @@ use crate::replica::simulation::Counters;
 pub(super) const GIB: u64 = 1 << 30;
 pub(super) const INTERNAL_REPLICAS: u32 = 3;
 /// The feature level of every machine's release.
-pub(super) const LEVEL: u32 = REPLACED_LEVEL;
+pub(super) const LEVEL: u32 = feature_level::REPLACED;
 /// The probation of a node after any number of crashes, and a step for its status to arrive.
 pub(super) const PROBATION_S_MAX: u64 = 85;
 /// A node rejects clients once it has been without the metadata leader for this long.
@@ -114,7 +114,8 @@ impl World {
 
     fn bootstrap(&mut self, founders: RangeInclusive<usize>) {
         let (count, order) = (self.random.random_range(founders), self.random.random_range(0..3));
-        let old_level = *[BALANCE_LEVEL - 1, BALANCE_LEVEL].choose(&mut self.random).unwrap();
+        let old_level =
+            *[feature_level::BALANCE - 1, feature_level::BALANCE].choose(&mut self.random).unwrap();
         let feature_level = if self.is_upgrading { old_level } else { LEVEL };
         let mut founding = Founding { feature_level, ..Founding::default() };
         for number in 0..count {
@@ -262,7 +263,7 @@ impl World {
     /// Stands in for `Node::survey`.
     pub(super) fn survey(&self, surveyor: NodeId) -> ClusterState {
         let mut loads = Loads::default();
-        loads.is_complete = self.metadata.feature_level >= BALANCE_LEVEL;
+        loads.is_complete = self.metadata.feature_level >= feature_level::BALANCE;
         for node in self.members().filter(|node| self.machines.are_connected(surveyor, *node)) {
             let replicas = self.logs.iter().filter_map(|(group, log)| log.load_on(*group, node));
             loads.record(&self.metadata, node, &replicas.collect::<Vec<_>>());

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_wire::feature_level;
 use highwater_wire::typed::excerpt;
 
 use super::{INT_MAX, Kind, LONG_MAX, invalid, tiering, timestamps};
@@ -27,8 +28,6 @@ pub(super) const CONFLUENT_KEY_VALIDATION: &str = "confluent.key.schema.validati
 pub(super) const CONFLUENT_VALUE_VALIDATION: &str = "confluent.value.schema.validation";
 /// The setting that allows or rejects the dead letters of share groups (KIP-1191).
 pub const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
-/// The feature level from which all nodes honor [`ACCEPTS_DEAD_LETTERS`].
-const ACCEPTS_DEAD_LETTERS_LEVEL: u32 = 7;
 
 /// Maximum length of a value, as in Kafka. Replica lists can be long.
 const VALUE_BYTES_MAX: usize = (32 << 10) - 1;
@@ -135,10 +134,10 @@ pub(super) fn find(name: &str) -> Option<&'static KafkaKey> {
 
 /// Rejects a setting that older nodes of a cluster at `level` would ignore.
 pub(super) fn check_level(set: &BTreeMap<String, String>, level: u32) -> Result<(), BrokerError> {
-    if level >= ACCEPTS_DEAD_LETTERS_LEVEL || !set.contains_key(ACCEPTS_DEAD_LETTERS) {
+    if level >= feature_level::ACCEPTS_DEAD_LETTERS || !set.contains_key(ACCEPTS_DEAD_LETTERS) {
         return Ok(());
     }
-    let why = feature_level_message("this setting", ACCEPTS_DEAD_LETTERS_LEVEL, level);
+    let why = feature_level_message("this setting", feature_level::ACCEPTS_DEAD_LETTERS, level);
     Err(invalid(ACCEPTS_DEAD_LETTERS, why))
 }
 

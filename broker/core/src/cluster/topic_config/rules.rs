@@ -3,18 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use highwater_wire::feature_level;
+
 use super::kafka::{CONFLUENT_KEY_VALIDATION, CONFLUENT_VALUE_VALIDATION, MIN_INSYNC_REPLICAS};
 use super::{
     CLEANUP_POLICY, MAX_COMPACTION_LAG, MIN_COMPACTION_LAG, SCHEMA_VALIDATION, SubjectStrategy,
     TopicConfig, invalid, max_compaction_lag_ms, timestamps,
 };
 use crate::error::{BrokerError, feature_level_message};
-
-/// The feature level from which all nodes honor Kafka's full range of values. For a value outside
-/// their own range, older nodes apply the key's default, and could then delete records.
-const KAFKA_RANGES_LEVEL: u32 = 6;
-/// The feature level from which all nodes validate by record name. Older ones would accept anything.
-const RECORD_NAMES_LEVEL: u32 = 7;
 
 /// Returns the number of replicas that have every acknowledged record.
 pub(super) fn majority(replicas: u32) -> u32 {
@@ -60,17 +56,18 @@ pub fn adapt_to_level(
 ) -> Result<(), BrokerError> {
     let uses_record_names =
         SubjectStrategy::read(set).is_some_and(|it| it != SubjectStrategy::Topic);
-    if uses_record_names && level < RECORD_NAMES_LEVEL {
-        let why = feature_level_message("validation by record name", RECORD_NAMES_LEVEL, level);
+    if uses_record_names && level < feature_level::RECORD_NAMES {
+        let why =
+            feature_level_message("validation by record name", feature_level::RECORD_NAMES, level);
         return Err(invalid(SCHEMA_VALIDATION, why));
     }
     super::kafka::check_level(set, level)?;
     super::tiering::check_level(set, level)?;
-    if level >= KAFKA_RANGES_LEVEL {
+    if level >= feature_level::KAFKA_RANGES {
         return Ok(());
     }
     let too_new = |name: &str, what: &str| {
-        Err(invalid(name, feature_level_message(what, KAFKA_RANGES_LEVEL, level)))
+        Err(invalid(name, feature_level_message(what, feature_level::KAFKA_RANGES, level)))
     };
     if let Some(policies) = set.get_mut(CLEANUP_POLICY).filter(|it| *it == "delete,compact") {
         "compact,delete".clone_into(policies);
@@ -95,7 +92,7 @@ pub fn adapt_to_level(
     Ok(())
 }
 
-/// Whether nodes below [`KAFKA_RANGES_LEVEL`] accept a valid value.
+/// Whether nodes below `feature_level::KAFKA_RANGES` accept a valid value.
 fn is_released(name: &str, value: &str) -> bool {
     let number = value.parse::<i64>().unwrap_or_default();
     match name {

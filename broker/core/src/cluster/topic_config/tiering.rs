@@ -5,12 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use highwater_wire::feature_level;
+
 use super::{CLEANUP_POLICY, TopicConfig, invalid};
 use crate::error::{BrokerError, feature_level_message};
 use crate::internal_topics::is_internal;
-
-/// The feature level from which topics can be tiered.
-pub const TIERING_LEVEL: u32 = 7;
 
 pub(super) const ENABLE: &str = "remote.storage.enable";
 pub(super) const COPY_DISABLE: &str = "remote.log.copy.disable";
@@ -65,8 +64,11 @@ fn is_true(config: &BTreeMap<String, String>, name: &str) -> bool {
 }
 
 pub(super) fn check_level(set: &BTreeMap<String, String>, level: u32) -> Result<(), BrokerError> {
-    if level < TIERING_LEVEL && is_true(set, ENABLE) {
-        return Err(invalid(ENABLE, feature_level_message("tiered storage", TIERING_LEVEL, level)));
+    if level < feature_level::TIERING && is_true(set, ENABLE) {
+        return Err(invalid(
+            ENABLE,
+            feature_level_message("tiered storage", feature_level::TIERING, level),
+        ));
     }
     Ok(())
 }
@@ -158,7 +160,7 @@ mod tests {
         ] {
             let error = check_tiering(topic, &config, has_store).unwrap_err().to_string();
             assert!(error.contains(why), "{error}");
-            check_level(&config, TIERING_LEVEL - 1).unwrap_err();
+            check_level(&config, feature_level::TIERING - 1).unwrap_err();
             config.insert(ENABLE.to_owned(), "false".to_owned());
             check_tiering(topic, &config, has_store).unwrap();
             check_level(&config, 1).unwrap();

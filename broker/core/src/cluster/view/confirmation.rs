@@ -8,13 +8,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::GetMembersRequest;
 use highwater_wire::v1::AuthState;
 
 use crate::backoff::Backoff;
 use crate::cluster::METADATA_GROUP;
 use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, REQUEST_TIMEOUT, RetryMode};
-use crate::cluster::membership::majority::GET_MEMBERS_LEVEL;
 use crate::cluster::node::Node;
 use crate::error::BrokerError;
 
@@ -126,7 +126,9 @@ impl Node {
             self.led_group_members(&request).await
         } else {
             let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id))?;
-            if self.inner.peers.level(leader.id).max(view.feature_level) < GET_MEMBERS_LEVEL {
+            if self.inner.peers.level(leader.id).max(view.feature_level)
+                < feature_level::GET_MEMBERS
+            {
                 // This leader is too old to support the request. A cluster with such a node cannot
                 // have users, so there is nothing to confirm.
                 return Some(0);

@@ -12,9 +12,6 @@ use highwater_wire::v1;
 
 use crate::error::BrokerError;
 
-/// The feature level from which the metadata stores kept filters.
-pub const KEPT_FILTERS_LEVEL: u32 = 8;
-
 const KEPT_FILTERS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,10 +11,6 @@ use crate::cluster::settings::topic_patterns::TopicPatterns;
 use crate::error::{BrokerError, MirrorErrorKind};
 use crate::shared_map::SharedMap;
 
-/// The feature level from which a cluster can have mirrors.
-pub const MIRRORS_LEVEL: u32 = 7;
-/// The feature level from which a mirror stores what it knows of its source and its switches.
-pub const MIRROR_RECORDS_LEVEL: u32 = 8;
 /// The most switches that a mirror remembers. A verification assumes the worst about older ones.
 const SWITCHES_MAX: usize = 256;
 

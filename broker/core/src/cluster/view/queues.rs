@@ -18,9 +18,6 @@ use crate::shared_map::SharedMap;
 /// The metadata index of the command that created a queue. IDs only grow, and are never 0.
 pub type QueueId = u64;
 
-/// The feature level from which queues exist.
-pub const QUEUES_LEVEL: u32 = 6;
-
 pub const QUEUES_MAX: usize = if cfg!(test) { 150 } else { 10_000 };
 const QUEUES_PER_TOPIC_MAX: usize = 100;
 /// Leaves room for the suffix of the dead-letter topic.

@@ -4,9 +4,6 @@ use highwater_remote::format::Claim;
 use highwater_wire::internal::change_remote_ownership::Change;
 use highwater_wire::internal::{ChangeRemoteOwnership, RemoteClaimImage, RemoteOwnershipImage};
 
-/// The feature level from which a cluster writes claims.
-pub const OWNERSHIP_LEVEL: u32 = 8;
-
 /// The most claims whose outcome is unknown. Each process adds one at a time.
 const PENDING_MAX: usize = 64;
 

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::{
     Conflict, DigestRequest, DigestResponse, ReplicaCheckpoint, TermDigest,
 };
@@ -13,7 +14,6 @@ use prost::Message as _;
 use raft::eraftpb::{Message, MessageType};
 
 use super::{Core, Effects, Quarantine};
-use crate::replica::state::digests::DIGESTS_LEVEL;
 
 /// How long the replicas that differ from a leader have to elect one of their own, in election
 /// timeouts.
@@ -121,7 +121,7 @@ impl Core {
         let known = self.agreement.comparisons.get(&follower).copied().unwrap_or_default();
         let lacks_opening = known.compared_index < current.last_index.min(current.first_index + 1);
         // An older release never confirms anything.
-        (lacks_opening && self.feature_level >= DIGESTS_LEVEL)
+        (lacks_opening && self.feature_level >= feature_level::DIGESTS)
             || (!known.is_requested && known.compared_index < current.last_index)
     }
 
@@ -168,7 +168,8 @@ impl Core {
 
     pub(super) fn has_compared_to(&self, follower: u64, index: u64) -> bool {
         let known = self.agreement.comparisons.get(&follower);
-        self.feature_level < DIGESTS_LEVEL || known.is_some_and(|it| it.compared_index >= index)
+        self.feature_level < feature_level::DIGESTS
+            || known.is_some_and(|it| it.compared_index >= index)
     }
 
     /// Compares the replicas on `node` again, because it may return with another disk.
@@ -311,7 +312,7 @@ impl Core {
         let Some(conflict) = dispute.map(|dispute| dispute.conflict) else { return };
         self.state.conflict = Some(conflict);
         // The leader's digests will forget the term that shows the conflict.
-        if self.feature_level >= DIGESTS_LEVEL
+        if self.feature_level >= feature_level::DIGESTS
             && let Err(error) = self.retry_with_reserve(|core| core.files.store_state(&core.state))
         {
             tracing::warn!(group = self.group, %error, "cannot store a conflict");

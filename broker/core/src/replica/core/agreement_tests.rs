@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_storage::{SimDisk, StoredEntry};
+use highwater_wire::feature_level;
 use highwater_wire::v1::Acks;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -11,7 +12,6 @@ use super::test_group::{Group, batch_proposal};
 use super::{Core, Proposal, ProposalBody};
 use crate::replica::envelope::EntryKind;
 use crate::replica::simulation::env_or;
-use crate::replica::state::digests::DIGESTS_LEVEL;
 
 /// Longer than a dispute and the elections around it.
 const SETTLE_TICKS: usize = 250;
@@ -26,7 +26,7 @@ impl World {
     fn new(replicas: u64) -> Self {
         let mut group = Group::with_size(replicas, 0);
         group.may_quarantine = true;
-        group.set_feature_level(DIGESTS_LEVEL);
+        group.set_feature_level(feature_level::DIGESTS);
         Self { group, now_ms: 0 }
     }
 

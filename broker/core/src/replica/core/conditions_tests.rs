@@ -2,13 +2,14 @@
 //! and idempotency keys survive restarts, truncations and snapshots.
 
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::feature_level;
 use highwater_wire::v1::{Acks, FenceClaim};
 use raft::eraftpb::MessageType;
 
 use super::test_group::{Group, batch_proposal};
 use super::{Conditions, CoreResponse, Expectations, ProposalBody};
 use crate::error::ConditionError;
-use crate::replica::{CONDITIONS_LEVEL, stamp_fingerprint, stamp_idempotency_key};
+use crate::replica::{stamp_fingerprint, stamp_idempotency_key};
 
 /// A batch of producer 7, unless it has a key.
 #[derive(Clone, Copy, Default)]
@@ -84,7 +85,7 @@ fn checks_run_in_order_against_the_proposals_drafted_before() {
 #[test]
 fn conditions_need_their_feature_level() {
     let mut group = Group::new();
-    group.call(1, |core, _| core.set_feature_level(CONDITIONS_LEVEL - 1));
+    group.call(1, |core, _| core.set_feature_level(feature_level::CONDITIONS - 1));
     for body in [claim(), Batch::at(0).body(), Batch::keyed("k").body()] {
         let token = group.propose(1, body);
         assert_eq!(group.describe(token), "NOT_READY");

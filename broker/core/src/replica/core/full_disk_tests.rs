@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_storage::{Disk, DiskReserve, LogOptions, SimDisk};
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::feature_level;
 use highwater_wire::v1::Acks;
 use raft::eraftpb::Message;
 
@@ -14,7 +15,6 @@ use super::transaction_model::marker_proposal;
 use super::transactions_tests::{abort, batch};
 use super::{Conditions, Core, CoreConfig, CoreResponse, Effects, NewCore, Proposal, ProposalBody};
 use crate::error::BrokerError;
-use crate::replica::state::marker::TRANSACTIONS_LEVEL;
 
 const DIR: &str = "/data/groups/7";
 const SEGMENT_BYTES: u64 = 64 << 10;
@@ -382,7 +382,7 @@ fn marker_ends_a_transaction_on_full_disks() {
     let mut group = Group::new(3, RESERVE_BYTES);
     let propose = |group: &mut Group, token, body| {
         group.call(1, |core, effects| {
-            core.set_feature_level(TRANSACTIONS_LEVEL);
+            core.set_feature_level(feature_level::TRANSACTIONS);
             core.propose(vec![Proposal { token, body }], 1, effects);
         });
         group.outcome(token)

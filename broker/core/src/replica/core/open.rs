@@ -12,6 +12,7 @@ use highwater_storage::{
     Compacted, Disk, DiskReserve, DurableFloor, HardState, Log, LogOptions, LogStart, SavedState,
     StorageError, SyncedTree,
 };
+use highwater_wire::feature_level;
 use highwater_wire::internal::{ReplicaCheckpoint, ReplicaState};
 use parking_lot::Mutex;
 use raft::eraftpb::ConfState;
@@ -34,7 +35,6 @@ use crate::replica::convert;
 use crate::replica::files::checkpoint::ReplicaFiles;
 use crate::replica::raft_log::{LogTail, RaftLog};
 use crate::replica::state::aborted_index::AbortedIndex;
-use crate::replica::state::digests::DIGESTS_LEVEL;
 use crate::replica::state::remote_pointer::RemotePointer;
 
 /// A new group starts with its log truncated at this nonzero index, so that a replica that joins
@@ -130,7 +130,7 @@ impl Core {
     /// Creates a replica in the current format.
     #[cfg(any(test, feature = "test-util", feature = "instructions"))]
     pub fn create(config: CoreConfig, new: NewCore) -> Result<Self, OpenError> {
-        Self::create_at_level(config, new, DIGESTS_LEVEL)
+        Self::create_at_level(config, new, feature_level::DIGESTS)
     }
 
     /// Creates a replica. The `replica` file is written last, so a directory without it is
@@ -178,7 +178,8 @@ impl Core {
             if joined { (0, 0) } else { (INITIAL_INDEX, INITIAL_TERM.max(term_floor)) };
         let start =
             LogStart { first_index: initial_index + 1, prev_term: initial_term, next_offset: 0 };
-        let (_, files) = config.create_log(&config.dir, start, feature_level >= DIGESTS_LEVEL)?;
+        let (_, files) =
+            config.create_log(&config.dir, start, feature_level >= feature_level::DIGESTS)?;
         files.store_checkpoint(&ReplicaCheckpoint {
             index: initial_index,
             term: initial_term,

@@ -1,14 +1,14 @@
 //! The kinds of proposals, and the feature level that each requires.
 
 use bytes::Bytes;
-use highwater_wire::batch::{BATCH_BYTES_MAX, BatchHeader, LARGE_BATCHES_LEVEL};
+use highwater_wire::batch::{BATCH_BYTES_MAX, BatchHeader};
+use highwater_wire::feature_level;
 use highwater_wire::internal::MembersChange;
 use highwater_wire::v1::Acks;
 
 use super::Expectations;
 use crate::replica::envelope::EntryKind;
-use crate::replica::state::fences::CONDITIONS_LEVEL;
-use crate::replica::state::marker::{Marker, TRANSACTIONS_LEVEL, Verification};
+use crate::replica::state::marker::{Marker, Verification};
 use crate::replica::state::mirror::MirrorProgress;
 use crate::replica::state::queue_relays::RelayOwner;
 use crate::replica::state::remote_pointer::RemotePointer;
@@ -19,13 +19,6 @@ pub(crate) struct Proposal {
     pub(crate) token: u64,
     pub(crate) body: ProposalBody,
 }
-
-/// The feature level required to propose compacted batches. Older nodes expect those only in
-/// compacted segments, and reject them as log entries.
-const COMPACTED_BATCHES_LEVEL: u32 = 5;
-
-/// The feature level required to propose batches with log-append time, which older nodes reject.
-const LOG_APPEND_TIME_LEVEL: u32 = 6;
 
 /// The sequence number at which a producer that the partition does not know may start.
 ///
@@ -194,15 +187,17 @@ impl ProposalBody {
     /// Returns the cluster feature level that this proposal requires.
     pub(super) fn required_feature_level(&self) -> u32 {
         match self {
-            Self::Batch { header, .. } if header.is_transactional() => TRANSACTIONS_LEVEL,
-            Self::Batch { batch, .. } if batch.len() > BATCH_BYTES_MAX => LARGE_BATCHES_LEVEL,
+            Self::Batch { header, .. } if header.is_transactional() => feature_level::TRANSACTIONS,
+            Self::Batch { batch, .. } if batch.len() > BATCH_BYTES_MAX => {
+                feature_level::LARGE_BATCHES
+            }
             Self::Batch { header, conditions, .. }
                 if conditions.stamps_append_time || header.is_log_append_time() =>
             {
-                LOG_APPEND_TIME_LEVEL
+                feature_level::LOG_APPEND_TIME
             }
-            Self::Batch { header, .. } if header.is_compacted() => COMPACTED_BATCHES_LEVEL,
-            Self::Conditional { .. } => CONDITIONS_LEVEL,
+            Self::Batch { header, .. } if header.is_compacted() => feature_level::COMPACTED_BATCHES,
+            Self::Conditional { .. } => feature_level::CONDITIONS,
             other => other.kind().required_feature_level(),
         }
     }

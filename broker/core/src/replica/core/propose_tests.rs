@@ -1,14 +1,14 @@
 //! Tests of the limits on proposals: uncommitted bytes with `Acks::Leader`, and feature levels.
 
 use highwater_wire::batch::{BatchHeader, restamp_producer};
+use highwater_wire::feature_level;
 use highwater_wire::internal::QueuesEntry;
 use highwater_wire::v1::Acks;
 use prost::Message as _;
 
 use super::test_group::Group;
 use super::{CoreResponse, EARLY_ACK_BYTES_MAX, ProposalBody};
-use crate::replica::state::queues::QUEUES_ENTRY_LEVEL;
-use crate::replica::{QUEUE_RELAYS_LEVEL, RELAY_EPOCH, RelayOwner};
+use crate::replica::{RELAY_EPOCH, RelayOwner};
 
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -62,9 +62,9 @@ fn changes_to_queues_need_their_feature_level_and_their_leader_epoch() {
     let mut group = Group::new();
     let term = group.core(1).view().term;
     for (level, leader_epoch, expected) in [
-        (QUEUES_ENTRY_LEVEL - 1, term, Err("NOT_READY")),
-        (QUEUES_ENTRY_LEVEL, term - 1, Err("NOT_LEADER")),
-        (QUEUES_ENTRY_LEVEL, term, Ok(())),
+        (feature_level::QUEUES_ENTRY - 1, term, Err("NOT_READY")),
+        (feature_level::QUEUES_ENTRY, term - 1, Err("NOT_LEADER")),
+        (feature_level::QUEUES_ENTRY, term, Ok(())),
     ] {
         group.call(1, |core, _| core.set_feature_level(level));
         let entry =
@@ -87,7 +87,9 @@ fn every_replica_retires_relays_once_the_cluster_supports_it() {
         *header = BatchHeader::read(batch).unwrap();
         group.propose(1, body);
     }
-    for (level, is_supported) in [(QUEUE_RELAYS_LEVEL - 1, false), (QUEUE_RELAYS_LEVEL, true)] {
+    for (level, is_supported) in
+        [(feature_level::QUEUE_RELAYS - 1, false), (feature_level::QUEUE_RELAYS, true)]
+    {
         assert_eq!(group.core(2).relay_owners(), [kept, deleted]);
         group.call(1, |core, _| core.set_feature_level(level));
         let token = group.propose(1, ProposalBody::RetireRelays(vec![deleted]));

@@ -6,10 +6,11 @@
 use highwater_storage::{EntryMeta, LogReader};
 use highwater_wire::batch::BatchHeader;
 use highwater_wire::conditions::NAME_BYTES_MAX;
+use highwater_wire::feature_level;
 use highwater_wire::internal::ReplicaCheckpoint;
 
 use crate::replica::envelope::{EntryKind, MalformedEntry};
-use crate::replica::state::digests::{DIGESTS_LEVEL, Digests, payload_checksum};
+use crate::replica::state::digests::{Digests, payload_checksum};
 use crate::replica::state::fences::{FENCES_MAX, Fences, decode_claim};
 use crate::replica::state::keyed_batches::{ENCODED_KEY_BYTES, KEYS_MAX, KeyedBatches, is_keyed};
 use crate::replica::state::marker::OpenTransaction;
@@ -78,7 +79,7 @@ pub(super) fn checkpoint_at_level(
     mut checkpoint: ReplicaCheckpoint,
     level: u32,
 ) -> ReplicaCheckpoint {
-    if level < DIGESTS_LEVEL {
+    if level < feature_level::DIGESTS {
         checkpoint.digests.clear();
     }
     checkpoint

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_wire::batch::{BatchView, MarkerBatch};
+use highwater_wire::feature_level;
 use raft::eraftpb::MessageType;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -16,7 +17,7 @@ use crate::replica::cleanup::compaction_policy::CompactionTriggers;
 use crate::replica::cleanup::compactor::{CompactionPlan, PassError};
 use crate::replica::cleanup::retention::{self, CheckTime, FutureSegments};
 use crate::replica::options::PartitionSettings;
-use crate::replica::state::marker::{Outcome, TRANSACTIONS_LEVEL};
+use crate::replica::state::marker::Outcome;
 use crate::replica::state::visibility::{Visibility, Visible};
 
 /// `HIGHWATER_TRANSACTION_SEEDS` sets another number.
@@ -93,7 +94,7 @@ impl World {
         let proposals: Vec<_> = bodies.into_iter().map(proposal).collect();
         let (tokens, now_ms) = (proposals.iter().map(|it| it.token).collect(), self.now_ms);
         self.group.call(replica, |core, effects| {
-            core.set_feature_level(TRANSACTIONS_LEVEL);
+            core.set_feature_level(feature_level::TRANSACTIONS);
             core.propose(proposals, now_ms, effects);
         });
         tokens

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use highwater_storage::EntryMeta;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::feature_level;
 use highwater_wire::v1::Acks;
 use prost::Message as _;
 
@@ -16,9 +17,7 @@ use crate::error::TransactionErrorKind;
 use crate::replica::cleanup::retention::{self, CheckTime, FutureSegments};
 use crate::replica::envelope::EntryKind;
 use crate::replica::options::PartitionSettings;
-use crate::replica::state::marker::{
-    Marker, Outcome, ProducerEpoch, TRANSACTIONS_LEVEL, Verification,
-};
+use crate::replica::state::marker::{Marker, Outcome, ProducerEpoch, Verification};
 use crate::replica::state::marker_entry::MarkerEntry;
 use crate::replica::state::producers::PRODUCERS_MAX;
 use crate::replica::state::transactions::{MARKERS_MAX, OPEN_TRANSACTIONS_MAX};
@@ -26,7 +25,7 @@ use crate::replica::state::visibility::Visibility;
 
 fn group(replicas: u64) -> Group {
     let mut group = Group::with_size(replicas, 0);
-    group.call(1, |core, _| core.set_feature_level(TRANSACTIONS_LEVEL));
+    group.call(1, |core, _| core.set_feature_level(feature_level::TRANSACTIONS));
     group
 }
 
@@ -73,7 +72,7 @@ fn end(group: &mut Group, marker: Marker) -> &'static str {
 #[test]
 fn nothing_transactional_is_written_below_its_feature_level() {
     let mut group = group(1);
-    group.call(1, |core, _| core.set_feature_level(TRANSACTIONS_LEVEL - 1));
+    group.call(1, |core, _| core.set_feature_level(feature_level::TRANSACTIONS - 1));
     assert_eq!(outcome(&mut group, batch(7, 0, 0, 1)), "NOT_READY");
     assert_eq!(end(&mut group, abort(7, 0, 1)), "NOT_READY");
     assert_eq!(group.core(1).view().log_end_offset, 0);

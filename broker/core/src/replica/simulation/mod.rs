@@ -33,6 +33,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use highwater_wire::feature_level;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
@@ -46,7 +47,6 @@ use self::network::{Network, Packet};
 use self::oracle::{Oracle, is_quorum};
 use self::plan::{Faults, GroupKind};
 use super::options::PartitionSettings;
-use super::state::digests::DIGESTS_LEVEL;
 
 pub use feature::{Cluster, Feature, Pending, Phase, poll_now};
 pub(crate) use history::Subject;
@@ -143,7 +143,7 @@ impl World {
             feature_level: match &feature {
                 Some(feature) => Some(feature.feature_level()),
                 // A leader depends on its followers' comparisons only from this level on.
-                None => seed.is_multiple_of(2).then_some(DIGESTS_LEVEL),
+                None => seed.is_multiple_of(2).then_some(feature_level::DIGESTS),
             },
             injected_bug: faults.injected_bug,
             varies_workers: faults.varies_workers,

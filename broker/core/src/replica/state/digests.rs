@@ -9,9 +9,6 @@ use highwater_wire::internal::TermDigest;
 
 use crate::replica::envelope::EntryKind;
 
-/// The feature level from which digests and conflicts are stored, and every node compares them.
-pub const DIGESTS_LEVEL: u32 = 9;
-
 /// How many terms are remembered.
 const TERMS_MAX: usize = 32;
 /// The base offset and leader epoch that a replica writes over the start of a marker.

@@ -11,10 +11,6 @@ use highwater_wire::v1::FenceClaim;
 use crate::error::ConditionError;
 use crate::replica::envelope::MalformedEntry;
 
-/// The feature level that conditional publishing requires. Older nodes reject `Fence` entries, and
-/// would count idempotency keys as producers.
-pub const CONDITIONS_LEVEL: u32 = 6;
-
 /// Maximum fences per partition. The one whose newest claim is oldest is evicted first.
 pub(crate) const FENCES_MAX: usize = 1_000;
 

@@ -19,8 +19,6 @@ use crate::error::ConditionError;
 pub(crate) const KEYS_MAX: usize = 50_000;
 /// The size of one key in a checkpoint, without its fingerprint.
 pub(crate) const ENCODED_KEY_BYTES: usize = 44;
-/// The feature level that fingerprints require. Older nodes would take the batch for a producer's.
-pub const FINGERPRINTS_LEVEL: u32 = 7;
 
 /// Set in the producer ID of a keyed batch. Allocated IDs count up from 0 and never reach it.
 const KEYED_ID_BIT: i64 = 1 << 62;

@@ -4,9 +4,6 @@ use highwater_wire::v1;
 
 use crate::error::BrokerError;
 
-/// The feature level from which transactional batches and markers may be written.
-pub const TRANSACTIONS_LEVEL: u32 = 6;
-
 /// One incarnation of a transactional producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerEpoch {

@@ -3,9 +3,6 @@
 use highwater_wire::internal::MirrorEntry;
 use prost::Message as _;
 
-/// The feature level that the `Mirror` entry requires.
-pub(crate) const MIRROR_ENTRY_LEVEL: u32 = 7;
-
 /// What the next leader needs, besides the log end offset, to continue copying.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MirrorProgress {

@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use highwater_wire::batch::{BatchHeader, sequence_add};
+use highwater_wire::feature_level;
 use highwater_wire::internal::{ProducedBatch, ProducerImage};
 
-use super::queue_relays::{QUEUE_RELAYS_LEVEL, QUEUE_RELAYS_MAX, RelayOwner};
+use super::queue_relays::{QUEUE_RELAYS_MAX, RelayOwner};
 use crate::error::BrokerError;
 
 /// Batches remembered per producer, which is also how many it may have in flight.
@@ -24,7 +25,7 @@ pub const RELAY_PRODUCER_IDS: Range<i64> = (1 << 61)..(1 << 62);
 pub const RELAY_EPOCH: i16 = i16::MAX;
 /// Maximum relays without an owner per partition, which leaves room for other producers.
 const RELAYS_MAX: usize = PRODUCERS_MAX / 2;
-/// Further places from [`QUEUE_RELAYS_LEVEL`] on, for schedules and for the relays that were waiting
+/// Further places from `feature_level::QUEUE_RELAYS` on, for schedules and for the relays that were waiting
 /// at the limit. Queues no longer use up these places then.
 const RELAYS_RESERVED: usize = 2_000;
 
@@ -131,7 +132,7 @@ impl Producers {
         }
         let (relays, limit) = match has_owner(header) {
             true => (self.queue_relays.len(), QUEUE_RELAYS_MAX),
-            false if feature_level < QUEUE_RELAYS_LEVEL => (self.relays(), RELAYS_MAX),
+            false if feature_level < feature_level::QUEUE_RELAYS => (self.relays(), RELAYS_MAX),
             false => (self.relays(), RELAYS_MAX + RELAYS_RESERVED),
         };
         if relays + self.staged.range(RELAY_PRODUCER_IDS).count() < limit {
@@ -510,10 +511,10 @@ mod tests {
         assert!(Producers::from_proto(&producers.to_proto(), None) == producers);
         assert_eq!(producers.relay_owners(), [kept, deleted]);
         let newcomer = batch(new, 1 << 52);
-        assert!(producers.check_room(&newcomer, QUEUE_RELAYS_LEVEL).is_err());
-        assert!(producers.check_room(&batch(kept, 0), QUEUE_RELAYS_LEVEL).is_ok());
+        assert!(producers.check_room(&newcomer, feature_level::QUEUE_RELAYS).is_err());
+        assert!(producers.check_room(&batch(kept, 0), feature_level::QUEUE_RELAYS).is_ok());
         producers.retire_relays(&[deleted]);
-        assert!(producers.check_room(&newcomer, QUEUE_RELAYS_LEVEL).is_ok());
+        assert!(producers.check_room(&newcomer, feature_level::QUEUE_RELAYS).is_ok());
         assert_eq!(producers.relay_owners(), [kept]);
         assert!(producers.check(&batch(kept, 0)).unwrap().is_some());
     }
@@ -527,7 +528,7 @@ mod tests {
             record(&mut producers, &batch, (index, 1, index, 0));
         }
         let waiting = batches.next().unwrap();
-        assert!(producers.check_room(&waiting, QUEUE_RELAYS_LEVEL - 1).is_err());
-        assert!(producers.check_room(&waiting, QUEUE_RELAYS_LEVEL).is_ok());
+        assert!(producers.check_room(&waiting, feature_level::QUEUE_RELAYS - 1).is_err());
+        assert!(producers.check_room(&waiting, feature_level::QUEUE_RELAYS).is_ok());
     }
 }

@@ -7,8 +7,6 @@ use bytes::Bytes;
 
 use super::producers::{RELAY_EPOCH, RELAY_PRODUCER_IDS};
 
-/// The feature level that these IDs and the `RetireRelays` entry require.
-pub const QUEUE_RELAYS_LEVEL: u32 = 7;
 /// Maximum relays of queues per partition.
 pub(crate) const QUEUE_RELAYS_MAX: usize = 50_000;
 

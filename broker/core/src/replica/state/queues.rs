@@ -18,9 +18,6 @@ use self::stored_locks::StoredLocks;
 use super::offset_set::OffsetSet;
 use crate::replica::envelope::MalformedEntry;
 
-/// The feature level that the `Queues` entry requires.
-pub(crate) const QUEUES_ENTRY_LEVEL: u32 = 6;
-
 /// How a partition's queues change its retention.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct QueueDemands {

@@ -7,9 +7,6 @@ use prost::Message as _;
 
 use crate::locks::RankedLock;
 
-/// The feature level that the `Remote` entry requires.
-pub(crate) const REMOTE_ENTRY_LEVEL: u32 = 7;
-
 /// A replica's pointer as readers see it. The core updates it before it drops any segment.
 pub(crate) type SharedPointer = RankedLock<Mutex<Option<RemotePointer>>>;
 

@@ -24,6 +24,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use highwater_wire::batch::BatchHeader;
+use highwater_wire::feature_level;
 use highwater_wire::internal::MirrorControllerStatus;
 use highwater_wire::v1::Acks;
 use parking_lot::{Mutex, MutexGuard};
@@ -38,7 +39,7 @@ use self::source::{SourceModel, encode};
 use self::target::TargetModel;
 use super::copy::{PartitionCopy, Tail};
 use super::target::partition_report;
-use crate::cluster::{GroupId, MIRRORS_LEVEL, NodeId};
+use crate::cluster::{GroupId, NodeId};
 use crate::coordinator::simulation::{Checks, take_batches};
 use crate::env::Clock;
 use crate::replica::simulation::{Cluster, Feature, Phase, poll_now};
@@ -326,7 +327,7 @@ impl Simulation {
 
 impl Feature for Simulation {
     fn feature_level(&self) -> u32 {
-        MIRRORS_LEVEL
+        feature_level::MIRRORS
     }
 
     fn set_up(

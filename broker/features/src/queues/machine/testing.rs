@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
+
 use super::{
     Action, Availability, Definition, Definitions, Delivery, Exclusion, Exclusions, LogBounds,
-    Machine, Next, OUTAGES_LEVEL, Outcome, Queue, Receipt, Settlement, SurveyRequest, Takeover,
-    Worker,
+    Machine, Next, Outcome, Queue, Receipt, Settlement, SurveyRequest, Takeover, Worker,
 };
 use crate::cluster::{QueueId, QueueSettings};
 use crate::coordinator::Now;
@@ -110,7 +111,8 @@ pub(super) struct TestPartition {
 impl TestPartition {
     /// Creates a partition with one started queue, whose settings `configure` changes.
     pub(super) fn new(configure: impl FnOnce(&mut QueueSettings)) -> Self {
-        let definitions = Definitions { feature_level: OUTAGES_LEVEL, ..Definitions::default() };
+        let definitions =
+            Definitions { feature_level: feature_level::OUTAGES, ..Definitions::default() };
         let takeover = Takeover { leader_epoch: 1, ..Takeover::default() };
         let (stored, now, log) = Default::default();
         let mut partition = Self {

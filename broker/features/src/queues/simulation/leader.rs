@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_wire::batch::{BatchView, RecordView};
-use highwater_wire::dead_letter::FAILURE_TIME_LEVEL;
+use highwater_wire::feature_level;
 use highwater_wire::internal::{QueueHandOff, QueuesEntry};
 use rand::Rng;
 
@@ -513,7 +513,7 @@ impl Running {
                 let letters: Vec<_> = letters.into_iter().zip(originals).collect();
                 let origin = Origin { queue: queue.definition(), topic: "jobs", partition: 0 };
                 let batch = origin
-                    .batch(&route, &letters, true, FAILURE_TIME_LEVEL, 0)
+                    .batch(&route, &letters, true, feature_level::FAILURE_TIME, 0)
                     .expect("the letters fit");
                 let attempt = context.next_id();
                 self.attempts.insert(id, (attempt, cluster.after(300..600)));

@@ -18,6 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_filter::DeliveryFilter;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::feature_level;
 use highwater_wire::v1::Acks;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -27,9 +28,7 @@ use self::filters::{FILTERS, KIND, KINDS};
 use self::leader::Leader;
 use self::oracle::{Invariant, Oracle};
 use self::worker::Client;
-use super::machine::{
-    Definition, Definitions, OUTAGES_LEVEL, Outcome, Receipt, Settlement, Worker,
-};
+use super::machine::{Definition, Definitions, Outcome, Receipt, Settlement, Worker};
 use crate::cluster::{KeptFilters, KeptRanges, QueueId, QueueOrder, QueueRetention, QueueSettings};
 use crate::replica::simulation::{Address, Cluster, Delivery, Feature, Phase, Rpcs, poll_now};
 use crate::replica::{AppendTicket, PartitionSettings};
@@ -301,7 +300,7 @@ impl Simulation {
 
 impl Feature for Simulation {
     fn feature_level(&self) -> u32 {
-        OUTAGES_LEVEL
+        feature_level::OUTAGES
     }
 
     fn set_up(
@@ -318,7 +317,7 @@ impl Feature for Simulation {
         self.context.letters = add_partition(settings);
         self.context.compaction =
             (random.random::<bool>() && focus.is_none()).then(Compaction::default);
-        self.context.definitions.feature_level = OUTAGES_LEVEL;
+        self.context.definitions.feature_level = feature_level::OUTAGES;
         for (id, order) in [(KEYED, QueueOrder::Key), (UNORDERED, QueueOrder::None)] {
             let name = id.to_string();
             let retentions =

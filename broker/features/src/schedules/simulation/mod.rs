@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_wire::batch::BatchView;
+use highwater_wire::feature_level;
 use highwater_wire::internal::call_schedule_coordinator_request::Request;
 use highwater_wire::schedule::TIME_HEADER;
 use highwater_wire::timestamp;
@@ -24,7 +25,6 @@ use rand::rngs::SmallRng;
 use self::client::Client;
 use self::node::Node;
 use self::oracle::{Invariant, Oracle};
-use super::RECURRING_LEVEL;
 use super::machine::Limits;
 use crate::cluster::{PartitionView, SharedView, TopicView};
 use crate::coordinator::simulation::Actors;
@@ -183,7 +183,7 @@ impl Simulation {
 
 impl Feature for Simulation {
     fn feature_level(&self) -> u32 {
-        RECURRING_LEVEL
+        feature_level::RECURRING
     }
 
     fn set_up(

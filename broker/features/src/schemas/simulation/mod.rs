@@ -12,6 +12,7 @@ mod tests;
 
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::CallSchemaRegistryResponse;
 use highwater_wire::internal::call_schema_registry_request::Request;
 use highwater_wire::v1::{self, CompatibilityLevel};
@@ -21,7 +22,6 @@ use rand::rngs::SmallRng;
 use self::client::Client;
 use self::node::Node;
 use self::oracle::{Invariant, Oracle};
-use super::SCHEMAS_LEVEL;
 use crate::coordinator::simulation::Actors;
 use crate::replica::PartitionSettings;
 use crate::replica::simulation::{Cluster, Feature, Phase, Rpcs};
@@ -111,7 +111,7 @@ impl Simulation {
 
 impl Feature for Simulation {
     fn feature_level(&self) -> u32 {
-        SCHEMAS_LEVEL
+        feature_level::SCHEMAS
     }
 
     fn set_up(

@@ -13,12 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use highwater_wire::feature_level;
 use parking_lot::Mutex;
 use rand::Rng;
 
 use self::keeper::{ClaimHost, Intent, Keeper, KeeperConfig, Standing};
 use super::{RECONCILE_INTERVAL_MIN, Shared, Tiering, TieringError};
-use crate::cluster::{Node, OWNERSHIP_LEVEL, Ownership, OwnershipChange};
+use crate::cluster::{Node, Ownership, OwnershipChange};
 use crate::env::Clock;
 use crate::error::BrokerError;
 
@@ -79,7 +80,7 @@ struct NodeClaimHost<'a> {
 
 fn ownership_of(node: &Node) -> Option<Arc<Ownership>> {
     let view = node.shared_view();
-    (view.feature_level >= OWNERSHIP_LEVEL).then(|| Arc::clone(view.tiering.ownership()))
+    (view.feature_level >= feature_level::OWNERSHIP).then(|| Arc::clone(view.tiering.ownership()))
 }
 
 impl ClaimHost for NodeClaimHost<'_> {

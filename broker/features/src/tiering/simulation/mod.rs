@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_remote::{Fault, MemoryStore, Operation};
+use highwater_wire::feature_level;
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -25,7 +26,6 @@ use self::leader::Leader;
 use self::oracle::Oracle;
 use super::directory::Directory;
 use super::policy::{Mode, Policy, Retention};
-use crate::cluster::topic_config::TIERING_LEVEL;
 use crate::metrics::Metrics;
 use crate::replica::PartitionSettings;
 use crate::replica::simulation::{Cluster, Feature, Phase, poll_now};
@@ -184,7 +184,7 @@ impl Simulation {
 
 impl Feature for Simulation {
     fn feature_level(&self) -> u32 {
-        TIERING_LEVEL
+        feature_level::TIERING
     }
 
     fn set_up(

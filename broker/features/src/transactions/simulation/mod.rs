@@ -20,6 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::feature_level;
 use highwater_wire::internal::TransactionsImage;
 use highwater_wire::v1::Acks;
 use rand::Rng;
@@ -32,8 +33,8 @@ use self::oracle::{Invariant, Oracle};
 use self::producer::Producer;
 use super::machine::{Call, Limits, Protocol, Request};
 use crate::error::BrokerError;
+use crate::replica::PartitionSettings;
 use crate::replica::simulation::{Address, Cluster, Delivery, Feature, Phase, Rpcs};
-use crate::replica::{PartitionSettings, TRANSACTIONS_LEVEL};
 
 const PROTOCOLS: [Protocol; 3] = [Protocol::Tv1, Protocol::Tv2, Protocol::Native];
 /// Two for each protocol: one whose clients share a transactional ID, and one whose clients do not.
@@ -287,7 +288,7 @@ impl Simulation {
 
 impl Feature for Simulation {
     fn feature_level(&self) -> u32 {
-        TRANSACTIONS_LEVEL
+        feature_level::TRANSACTIONS
     }
 
     fn set_up(

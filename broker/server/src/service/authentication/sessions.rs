@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use highwater_wire::feature_level;
 use highwater_wire::internal::edit_access::Edit;
 use highwater_wire::internal::session_image::Credential;
 use highwater_wire::internal::{SessionGroups, SessionImage};
@@ -19,8 +20,6 @@ use crate::error::BrokerError;
 use crate::net::Connection;
 use crate::service::TLS_REQUIRED;
 
-/// The feature level from which the metadata holds sessions.
-const SESSIONS_LEVEL: u32 = 6;
 const LIFETIME_MS: i64 = 12 * 3_600_000;
 const CALL: &str = "HTTP";
 
@@ -35,7 +34,7 @@ impl Authenticator {
     /// Whether users can log in: authentication is in use, and no node is too old for sessions.
     pub(crate) fn offers_sessions(&self) -> bool {
         self.authorizer.auth_state() != AuthState::Open
-            && self.node.feature_level() >= SESSIONS_LEVEL
+            && self.node.feature_level() >= feature_level::SESSIONS
     }
 
     /// Starts a session. `secret` is the password or an API key of `user`; without a user, it is an

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_wire::feature_level;
 use highwater_wire::typed::excerpt;
 
 use super::Authorizer;
 use crate::access::rights::ANY;
-use crate::access::{Access, AuthMethod, GROUP_PREFIX, Principal, USER_GROUPS_LEVEL, USER_PREFIX};
+use crate::access::{Access, AuthMethod, GROUP_PREFIX, Principal, USER_PREFIX};
 
 /// The most principals that one warning names.
 const PRINCIPALS_NAMED_MAX: usize = 10;
@@ -20,7 +21,8 @@ pub(in crate::service) const GROUPS_UNREAD: &str = "a deny rule names a group, b
 impl Authorizer {
     /// Whether this node gives principals the groups of their tokens.
     pub(in crate::service) fn reads_groups(&self) -> bool {
-        self.config.oidc.groups_claim.is_some() && self.node.feature_level() >= USER_GROUPS_LEVEL
+        self.config.oidc.groups_claim.is_some()
+            && self.node.feature_level() >= feature_level::USER_GROUPS
     }
 
     /// Whether this node is configured to enforce a deny rule for a group, and does not know the

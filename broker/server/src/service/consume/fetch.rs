@@ -11,6 +11,7 @@ use futures::FutureExt;
 use highwater_filter::DeliveryFilter;
 use highwater_storage::StoredEntry;
 use highwater_wire::batch::{BATCH_BYTES_MAX, BatchHeader};
+use highwater_wire::feature_level;
 use highwater_wire::internal::ForwardFilteredFetchRequest;
 use highwater_wire::v1;
 use prost::Message;
@@ -20,10 +21,10 @@ use super::decode::{self, AcquiredResources, Attempt, Decoder};
 use super::excerpt::excerpt;
 use crate::access::{Principal, Resource, Right};
 use crate::budget::{ReadLimits, Reservation};
-use crate::cluster::{FILTERS_LEVEL, TopicView};
+use crate::cluster::TopicView;
 use crate::env::Tasks;
 use crate::error::{BrokerError, check_feature_level};
-use crate::replica::{PartitionHandle, Source, TRANSACTIONS_LEVEL, Visibility, Visible};
+use crate::replica::{PartitionHandle, Source, Visibility, Visible};
 use crate::service::error::{CallError, from_peer, invalid};
 use crate::service::fault_hook::FaultPoint;
 use crate::service::isolation::{self, Isolation};
@@ -353,7 +354,7 @@ impl ConsumeService {
         let filter =
             DeliveryFilter::parse(text).map_err(|why| invalid("filter", why.to_string()))?;
         if filter.is_some() {
-            check_feature_level("a filter", FILTERS_LEVEL, self.node.feature_level())?;
+            check_feature_level("a filter", feature_level::FILTERS, self.node.feature_level())?;
         }
         Ok(filter)
     }
@@ -483,7 +484,7 @@ impl ConsumeService {
     ) -> Result<FetchOutput, CallError> {
         // Below that level there are no transactions, and the leader may lack the method.
         let is_uncommitted = selection.isolation == Isolation::Uncommitted
-            && self.node.feature_level() >= TRANSACTIONS_LEVEL;
+            && self.node.feature_level() >= feature_level::TRANSACTIONS;
         let budget = &self.read_limits.forwarded;
         let memory_of = |it: &v1::FetchResponse| {
             it.records.iter().map(decode::memory_bytes).sum::<usize>().max(large_item_bytes(it))

@@ -15,7 +15,7 @@ use futures::future::{AbortHandle, Abortable, Aborted, BoxFuture};
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use highwater_filter::DeliveryFilter;
-use highwater_wire::batch::LARGE_BATCHES_LEVEL;
+use highwater_wire::feature_level;
 use highwater_wire::v1;
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -39,7 +39,7 @@ use crate::service::{FaultPoint, wire_offset};
 /// The approximate size limit of one message.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 
-/// The largest batch that the Rust client can receive below [`LARGE_BATCHES_LEVEL`]: its limit on
+/// The largest batch that the Rust client can receive below `feature_level::LARGE_BATCHES`: its limit on
 /// messages, less a margin for their other fields.
 const LEGACY_CLIENT_BYTES_MAX: u64 = (8 << 20) - (1 << 10);
 
@@ -232,7 +232,7 @@ impl Subscription {
             visibility: isolation::filtered(isolation),
             credits,
             is_legacy_client: init.client.as_ref().is_some_and(|client| {
-                client.feature_level < LARGE_BATCHES_LEVEL
+                client.feature_level < feature_level::LARGE_BATCHES
                     && client.version.starts_with("highwater-client/")
             }),
             cursors: HashMap::new(),

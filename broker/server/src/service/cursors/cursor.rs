@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt};
+use highwater_wire::feature_level;
 use highwater_wire::v1;
 
 use super::CursorService;
@@ -16,9 +17,6 @@ use crate::service::error::CallError;
 
 /// Partitions whose positions are looked up concurrently, where each takes a request.
 pub(super) const LOOKUP_CONCURRENCY: usize = 16;
-
-/// The feature level from which all nodes accept cursors with leader epochs.
-const CURSOR_EPOCHS_LEVEL: u32 = 6;
 
 /// The position at which to start reading.
 #[derive(Clone, Debug, PartialEq)]
@@ -146,7 +144,7 @@ impl CursorService {
     /// Returns the epoch to put into a cursor, or `None` while a node that does not support epochs
     /// may receive the cursor.
     pub(super) fn cursor_epoch(&self, leader_epoch: u64) -> Option<u64> {
-        (self.node.feature_level() >= CURSOR_EPOCHS_LEVEL).then_some(leader_epoch)
+        (self.node.feature_level() >= feature_level::CURSOR_EPOCHS).then_some(leader_epoch)
     }
 
     /// Returns the position at which to continue if a recovery has truncated the partition before

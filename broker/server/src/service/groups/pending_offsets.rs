@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::forwarded_request::Call;
 use highwater_wire::v1;
 
@@ -9,7 +10,6 @@ use super::GroupService;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::DescribedGroup;
-use crate::replica::TRANSACTIONS_LEVEL;
 use crate::service::forwarding::Forwarding;
 use crate::service::partitions::backlog::RESPONSE_TIMEOUT;
 use crate::service::{CallError, ConsumptionState, GroupReport};
@@ -55,7 +55,7 @@ impl GroupService {
         principal: &Principal,
         report: &mut GroupReport,
     ) {
-        if self.node.feature_level() < TRANSACTIONS_LEVEL {
+        if self.node.feature_level() < feature_level::TRANSACTIONS {
             return;
         }
         let request = v1::ListPendingOffsetsRequest { group: report.group.clone() };

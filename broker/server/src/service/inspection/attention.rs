@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::join_all;
+use highwater_wire::feature_level;
 use highwater_wire::v1;
 
 pub(super) use self::queues::Expiries;
@@ -24,7 +25,6 @@ use crate::cluster::topic_config::SubjectStrategy;
 use crate::cluster::{Health, NodeId};
 use crate::error::BrokerError;
 use crate::findings::{Count, Finding, Kind, sort};
-use crate::replica::TRANSACTIONS_LEVEL;
 use crate::service::monitoring::statistics::cached::Cached;
 use crate::service::transactions::open::LONG_OPEN_MS;
 
@@ -176,7 +176,7 @@ impl InspectionService {
     }
 
     async fn transaction_findings(&self, principal: &Principal) -> Vec<Finding> {
-        if self.node.feature_level() < TRANSACTIONS_LEVEL {
+        if self.node.feature_level() < feature_level::TRANSACTIONS {
             return Vec::new();
         }
         let oldest = self.transaction_service.oldest(principal, "", FINDINGS_PER_KIND_MAX);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use highwater_wire::feature_level;
 use highwater_wire::internal::call_mirror_request::Request;
 use highwater_wire::internal::update_queue::Kept;
 use highwater_wire::internal::{
@@ -20,10 +21,7 @@ use super::routing::{REQUEST_PARTITIONS_MAX, call_for};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::forwarding::{REQUEST_TIMEOUT, within};
-use crate::cluster::{
-    KEPT_FILTERS_LEVEL, MIRROR_RECORDS_LEVEL, MirrorState, QueueSettings, QueueView, SharedView,
-    TopicView, group_by_node,
-};
+use crate::cluster::{MirrorState, QueueSettings, QueueView, SharedView, TopicView, group_by_node};
 use crate::error::{BrokerError, check_feature_level};
 use crate::mirrors::source::InventoryPart;
 use crate::mirrors::target::concurrently;
@@ -75,7 +73,7 @@ impl MirrorService {
         part: InventoryPart,
     ) -> Result<Option<SourceInventory>, BrokerError> {
         self.authorizer.check_authenticated(principal)?;
-        if self.node.shared_member_view()?.feature_level < MIRROR_RECORDS_LEVEL {
+        if self.node.shared_member_view()?.feature_level < feature_level::MIRROR_RECORDS {
             return Ok(None);
         }
         Ok(Some(match part {
@@ -198,12 +196,12 @@ impl MirrorService {
         if !source.kept.is_empty() {
             check_feature_level(
                 "keeping waiting messages",
-                KEPT_FILTERS_LEVEL,
+                feature_level::KEPT_FILTERS,
                 view.feature_level,
             )?;
         }
         let kept = Kept::Replace(KeptFilterList { filters: source.kept.clone() });
-        let kept = (view.feature_level >= KEPT_FILTERS_LEVEL).then_some(kept);
+        let kept = (view.feature_level >= feature_level::KEPT_FILTERS).then_some(kept);
         let key = QueueSettings::FILTER.to_owned();
         let (set, unset) = match source.filter.as_str() {
             "" => (BTreeMap::new(), vec![key]),

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use highwater_wire::feature_level;
 use highwater_wire::typed::excerpt;
 use highwater_wire::v1;
 use parking_lot::Mutex;
@@ -26,7 +27,7 @@ use super::shared::Shared;
 use super::{CallError, QueueService};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::peer::PeerCalls;
-use crate::cluster::{MIRRORS_LEVEL, MirrorView, Node, TopicPatterns};
+use crate::cluster::{MirrorView, Node, TopicPatterns};
 use crate::config::Config;
 use crate::env::{Clock, Tasks};
 use crate::error::{BrokerError, MirrorErrorKind, check_feature_level};
@@ -117,7 +118,7 @@ impl MirrorService {
         name: &str,
         patterns: Vec<String>,
     ) -> Result<(TopicPatterns, String, bool), BrokerError> {
-        check_feature_level("a mirror", MIRRORS_LEVEL, self.node.feature_level())?;
+        check_feature_level("a mirror", feature_level::MIRRORS, self.node.feature_level())?;
         let patterns = TopicPatterns::new(patterns)?;
         let Some(source) = self.config.mirrors.sources.get(name) else {
             let name = excerpt(name);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::stream::{StreamExt, TryStreamExt};
+use highwater_wire::feature_level;
 use highwater_wire::internal::forwarded_request::Call;
 use highwater_wire::v1;
 
@@ -21,8 +22,6 @@ use crate::service::forwarding::Forwarding;
 
 /// The number of positions that a reset resolves concurrently.
 const LOOKUP_CONCURRENCY: usize = 16;
-/// The feature level from which every coordinator stores a forwarded cursor that moves backwards.
-const CURSOR_REWIND_LEVEL: u32 = 6;
 
 impl OffsetService {
     /// Commits offsets of an empty group, all or none. Offsets only move forward. Requires
@@ -268,7 +267,7 @@ impl OffsetService {
         // The coordinator assumes that a new commit refers to the current log, so first rewind any
         // position that a recovery has truncated.
         let cursor = &self.cursors.rewind_truncated(cursor).await?;
-        if self.node.feature_level() < CURSOR_REWIND_LEVEL {
+        if self.node.feature_level() < feature_level::CURSOR_REWIND {
             self.reject_rewind(group, cursor).await?;
         }
         let offset = |(partition, offset): (&u32, &i64)| v1::CommittedOffset {

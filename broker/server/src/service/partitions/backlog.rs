@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::{GroupRange, MeasureBacklogsRequest};
 use highwater_wire::v1;
 
@@ -12,7 +13,7 @@ use super::PartitionService;
 use super::record_counter::{DeferredBatch, END_READS_MAX, RecordCounter, count_with_deferred};
 use crate::cluster::{GroupId, NodeId, fan_out};
 use crate::error::BrokerError;
-use crate::replica::{PartitionHandle, TRANSACTIONS_LEVEL, Visibility};
+use crate::replica::{PartitionHandle, Visibility};
 use crate::service::isolation::Isolation;
 use crate::service::wire_offset;
 
@@ -80,7 +81,7 @@ impl PartitionService {
         ranges: &[OffsetRange],
         isolation: Isolation,
     ) -> Vec<Option<v1::PartitionBacklog>> {
-        if self.node.feature_level() < TRANSACTIONS_LEVEL {
+        if self.node.feature_level() < feature_level::TRANSACTIONS {
             return ranges.iter().map(|(_, range)| Some(without_gaps(range))).collect();
         }
         let leader_of = |group| match self.node.replica(group) {

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, BatchLimits, Compression};
 use highwater_wire::conditions::{SeveralPartitions, check_name, common_partition};
+use highwater_wire::feature_level;
 use highwater_wire::partitioner::partition_for_key;
 use highwater_wire::v1;
 use prost::Message;
@@ -16,8 +17,7 @@ use crate::cluster::topic_config::requires_schemas;
 use crate::error::{BrokerError, ConditionError, check_feature_level};
 use crate::net::InFlight;
 use crate::replica::{
-    CONDITIONS_LEVEL, Expectations, FINGERPRINTS_LEVEL, keyed_producer, stamp_fingerprint,
-    stamp_idempotency_key, stamped_fingerprint,
+    Expectations, keyed_producer, stamp_fingerprint, stamp_idempotency_key, stamped_fingerprint,
 };
 use crate::service::error::{CallError, from_leader, invalid};
 use crate::service::fault_hook::FaultPoint;
@@ -68,7 +68,11 @@ impl ProduceService {
     }
 
     fn check_conditions_level(&self) -> Result<(), BrokerError> {
-        check_feature_level("conditional publishing", CONDITIONS_LEVEL, self.node.feature_level())
+        check_feature_level(
+            "conditional publishing",
+            feature_level::CONDITIONS,
+            self.node.feature_level(),
+        )
     }
 
     /// Stamps a validated batch with its idempotency key. It keeps the fingerprint of its request if
@@ -79,7 +83,7 @@ impl ProduceService {
         header: BatchHeader,
         key: &str,
     ) -> Result<(Bytes, BatchHeader), BrokerError> {
-        let is_supported = self.node.feature_level() >= FINGERPRINTS_LEVEL;
+        let is_supported = self.node.feature_level() >= feature_level::FINGERPRINTS;
         Ok(match stamped_fingerprint(&header).filter(|_| is_supported) {
             // The node that encoded the batch has stamped it.
             Some(_) if keyed_producer(key).0 == header.producer_id => (batch, header),

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use highwater_wire::batch::BATCH_BYTES_MAX;
+use highwater_wire::feature_level;
 use highwater_wire::{internal, v1};
 
 use super::ProduceService;
@@ -22,9 +23,6 @@ use crate::service::cursors::read::leader_of;
 use crate::service::error::{CallError, from_leader};
 use crate::service::{BatchOrigin, RequestConditions, with_deferred_inputs};
 use crate::traces;
-
-/// The feature level from which every node serves `ProduceNodeService`.
-const FORWARD_BATCHES_LEVEL: u32 = 8;
 
 /// How long a forwarded call may take before this node starts to watch for a new leader.
 const STALL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -101,7 +99,7 @@ impl ProduceService {
     /// those that are sent by themselves.
     fn bundle(&self, requests: &[v1::ProduceRequest]) -> (Vec<Bundle>, Vec<usize>) {
         let view = self.node.shared_view();
-        let is_supported = self.node.feature_level() >= FORWARD_BATCHES_LEVEL;
+        let is_supported = self.node.feature_level() >= feature_level::FORWARD_BATCHES;
         let (mut full, mut singles) = (Vec::new(), Vec::new());
         let mut open: BTreeMap<NodeId, Bundle> = BTreeMap::new();
         for (index, request) in requests.iter().enumerate() {
@@ -213,7 +211,7 @@ impl ProduceService {
             Err(BrokerError::NotLeader { leader: Some(id) }) if id != self.node.id() => id,
             Err(error) => return Err(error.into()),
         };
-        if self.node.feature_level() >= FORWARD_BATCHES_LEVEL {
+        if self.node.feature_level() >= feature_level::FORWARD_BATCHES {
             let results = self.forward_bundle(dispatch, leader, slice::from_ref(&request)).await;
             return results.into_iter().next().unwrap_or_else(|| Err(missing_result()));
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_wire::batch::{BatchHeader, Compression};
+use highwater_wire::feature_level;
 use highwater_wire::v1;
 use prost::Message;
 
@@ -24,7 +25,6 @@ use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 use crate::fingerprint::Fingerprint;
 use crate::net::{ByteBudget, InFlight};
-use crate::replica::CONDITIONS_LEVEL;
 use crate::service::authorizer::audit::AUDIT_TOPIC;
 use crate::service::error::{CallError, PublishError};
 use crate::service::quotas::throttle::PrepaidQuota;
@@ -50,7 +50,10 @@ pub(crate) struct Published {
 impl PublishPermit<'_> {
     /// Whether the cluster is known to be at a feature level without conditional publishing.
     pub(crate) fn predates_conditions(&self) -> bool {
-        self.service.node.shared_member_view().is_ok_and(|it| it.feature_level < CONDITIONS_LEVEL)
+        self.service
+            .node
+            .shared_member_view()
+            .is_ok_and(|it| it.feature_level < feature_level::CONDITIONS)
     }
 
     /// Returns the topic's `max.message.bytes`, or `None` if the topic does not exist yet.

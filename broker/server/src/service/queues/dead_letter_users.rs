@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::DeadLetterUsers;
 use highwater_wire::v1::AuthState;
 
 use super::QueueService;
-use crate::access::dead_letters::DEAD_LETTER_USERS_LEVEL;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 
@@ -44,7 +44,9 @@ impl QueueService {
     /// Returns a health notice about the visible queues whose dead letters have no owner.
     pub(in crate::service) fn unowned_dead_letters(&self, principal: &Principal) -> Option<String> {
         let view = self.node.shared_view();
-        if view.access.state() != AuthState::On || view.feature_level < DEAD_LETTER_USERS_LEVEL {
+        if view.access.state() != AuthState::On
+            || view.feature_level < feature_level::DEAD_LETTER_USERS
+        {
             return None;
         }
         let unowned = view.queues.values().filter(|queue| {
@@ -77,6 +79,6 @@ impl QueueService {
             DeadLetterRole::Owner => DeadLetterUsers { owner: user, editor: None },
             DeadLetterRole::Editor => DeadLetterUsers { owner: None, editor: user },
         };
-        (self.node.shared_view().feature_level >= DEAD_LETTER_USERS_LEVEL).then_some(users)
+        (self.node.shared_view().feature_level >= feature_level::DEAD_LETTER_USERS).then_some(users)
     }
 }

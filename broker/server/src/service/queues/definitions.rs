@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::{FutureExt, TryStreamExt};
+use highwater_wire::feature_level;
 use highwater_wire::internal::call_queue_request::Request;
 use highwater_wire::internal::update_queue::Kept;
 use highwater_wire::internal::{AwaitStarted, PinSettings, QueueImage};
@@ -13,7 +14,7 @@ use super::kept_filters::Waiting;
 use super::{DeadLetterRole, QueueService, parse_offset, select_partitions};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{FILTERS_LEVEL, Node, QueueRetention, QueueSettings, QueueView};
+use crate::cluster::{Node, QueueRetention, QueueSettings, QueueView};
 use crate::error::{BrokerError, QueueErrorKind, check_feature_level};
 use crate::queues::create_dead_letter_topic;
 use crate::service::{CallError, reject_internal_topic};
@@ -283,7 +284,9 @@ impl QueueService {
 
     fn check_filter_level(&self, queue: &QueueView) -> Result<(), BrokerError> {
         match queue.overrides.contains_key(QueueSettings::FILTER) {
-            true => check_feature_level("a filter", FILTERS_LEVEL, self.node.feature_level()),
+            true => {
+                check_feature_level("a filter", feature_level::FILTERS, self.node.feature_level())
+            }
             false => Ok(()),
         }
     }

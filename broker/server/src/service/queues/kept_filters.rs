@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::TryStreamExt;
+use highwater_wire::feature_level;
 use highwater_wire::internal::call_queue_request::Request;
 use highwater_wire::internal::update_queue::Kept;
 use highwater_wire::internal::{CountMessages, KeptFilterList, WaitingOffsets};
@@ -11,7 +12,7 @@ use highwater_wire::v1;
 use super::{QueueService, select_partitions};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{KEPT_FILTERS_LEVEL, KeptFilters, QueueView};
+use crate::cluster::{KeptFilters, QueueView};
 use crate::error::{BrokerError, check_feature_level};
 use crate::service::CallError;
 use crate::service::error::invalid;
@@ -47,13 +48,17 @@ impl QueueService {
         let loses_nothing = filter.is_none() || *filter == before.settings.filter;
         match waiting {
             // There are no kept filters yet.
-            Waiting::Discard if level < KEPT_FILTERS_LEVEL => Ok(None),
+            Waiting::Discard if level < feature_level::KEPT_FILTERS => Ok(None),
             Waiting::Discard => Ok(Some(Kept::Replace(KeptFilterList::default()))),
             Waiting::Keep if filter.is_none() => Ok(None),
-            Waiting::Keep if loses_nothing && level < KEPT_FILTERS_LEVEL => Ok(None),
+            Waiting::Keep if loses_nothing && level < feature_level::KEPT_FILTERS => Ok(None),
             // An unchanged filter needs the offsets too, in case another request changes it first.
             Waiting::Keep => {
-                check_feature_level("keeping waiting messages", KEPT_FILTERS_LEVEL, level)?;
+                check_feature_level(
+                    "keeping waiting messages",
+                    feature_level::KEPT_FILTERS,
+                    level,
+                )?;
                 Ok(Some(Kept::Keep(self.waiting_offsets(before).await?)))
             }
         }
@@ -97,7 +102,11 @@ impl QueueService {
         let node = self.authorizer.authorize_admin(principal, Operation::ALTER, resource).await?;
         let queue = self.latest_queue(&name, 0).await?;
         self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&queue.topic))?;
-        check_feature_level("keeping waiting messages", KEPT_FILTERS_LEVEL, node.feature_level())?;
+        check_feature_level(
+            "keeping waiting messages",
+            feature_level::KEPT_FILTERS,
+            node.feature_level(),
+        )?;
         let topic = self.queue_topic(&queue)?;
         for partition in filters.iter().filter_map(|it| it.offsets.keys().next_back()) {
             select_partitions(&topic, Some(*partition))?;

@@ -20,6 +20,7 @@ mod workers;
 
 use std::sync::Arc;
 
+use highwater_wire::feature_level;
 use highwater_wire::v1;
 use tokio::sync::watch;
 
@@ -46,7 +47,7 @@ use crate::access::rights::Operation;
 use crate::access::{AuthMethod, Principal, Resource, Right};
 use crate::budget::ReadLimits;
 use crate::cluster::peer::PeerCalls;
-use crate::cluster::{Node, QUEUES_LEVEL, QueueId, QueueView, SharedView, TopicView};
+use crate::cluster::{Node, QueueId, QueueView, SharedView, TopicView};
 use crate::config::Config;
 use crate::env::Clock;
 use crate::error::{BrokerError, QueueErrorKind, check_feature_level};
@@ -107,7 +108,7 @@ impl QueueService {
     /// Returns the view, if the cluster supports queues.
     pub(super) fn queues_view(&self) -> Result<Arc<SharedView>, BrokerError> {
         let view = self.node.shared_member_view()?;
-        check_feature_level("a queue", QUEUES_LEVEL, view.feature_level)?;
+        check_feature_level("a queue", feature_level::QUEUES, view.feature_level)?;
         Ok(view)
     }
 

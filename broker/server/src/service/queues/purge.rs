@@ -1,6 +1,7 @@
 //! Purges a queue, or counts what a purge would finish.
 
 use futures::{FutureExt, StreamExt};
+use highwater_wire::feature_level;
 use highwater_wire::internal::PurgeMessages;
 use highwater_wire::internal::call_queue_request::Request;
 use highwater_wire::v1;
@@ -12,9 +13,6 @@ use crate::access::rights::Operation;
 use crate::error::check_feature_level;
 use crate::service::CallError;
 
-/// The feature level from which every replica counts purged messages.
-const PURGE_LEVEL: u32 = 7;
-
 impl QueueService {
     pub(crate) async fn purge(
         &self,
@@ -23,7 +21,7 @@ impl QueueService {
     ) -> Result<v1::PurgeQueueResponse, CallError> {
         let v1::PurgeQueueRequest { queue: name, queue_id, end_offsets, validate_only } = request;
         self.queue_to_operate(principal, &name).await?;
-        check_feature_level("purging a queue", PURGE_LEVEL, self.node.feature_level())?;
+        check_feature_level("purging a queue", feature_level::PURGE, self.node.feature_level())?;
         let queue = &self.find_queue(&name, queue_id).await?;
         let topic = self.queue_topic(queue)?;
         let mut ends = Vec::new();

@@ -1,5 +1,6 @@
 //! Setting and listing quotas.
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::AlterQuota;
 use highwater_wire::internal::edit_access::Edit;
 
@@ -11,9 +12,6 @@ use crate::service::authorizer::audit::qualified;
 use crate::service::error::invalid;
 use crate::service::format_quota;
 
-/// The feature level from which the metadata can hold quotas by client ID.
-const CLIENT_QUOTAS_LEVEL: u32 = 6;
-
 /// Fails unless a cluster at this feature level can store a quota for the change's subject.
 pub(in crate::service) fn check_quota_subject(
     change: &AlterQuota,
@@ -23,7 +21,7 @@ pub(in crate::service) fn check_quota_subject(
         return Err(invalid("user", "specify a user, or '*' for the default quota"));
     }
     if change.client_id.is_some() {
-        check_feature_level("a quota by client ID", CLIENT_QUOTAS_LEVEL, level)?;
+        check_feature_level("a quota by client ID", feature_level::CLIENT_QUOTAS, level)?;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt, TryStreamExt};
+use highwater_client::feature_level;
 use highwater_client::{AdminError, Isolation, NewTopic, NodeState, Start, TopicListing, reason};
 
 use super::Restorer;
@@ -13,7 +14,6 @@ use super::settings::{self, Config, Marker};
 use crate::backup::data;
 use crate::backup::manifest::is_compacted;
 use crate::backup::meter::Goal;
-use crate::commands::backup::schedules::SCHEDULES_LEVEL;
 use crate::commands::backup::{
     CONCURRENT_PARTITIONS, enforces_permissions, lacks_permission, warn,
 };
@@ -22,8 +22,6 @@ use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::notice;
 
-/// The feature level from which brokers accept restored batches.
-const FEATURE_LEVEL_MIN: u32 = 5;
 const EXISTS_HINT: &str = "delete it first, or restore under another name: --as 'restored-{topic}'";
 
 pub(super) struct Plan {
@@ -92,7 +90,8 @@ impl Restorer<'_> {
         let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
         let level = cluster.broker.feature_level;
         let has_schedules = topics.iter().any(|topic| !topic.copy.schedules.is_empty());
-        let required = if has_schedules { SCHEDULES_LEVEL } else { FEATURE_LEVEL_MIN };
+        let required =
+            if has_schedules { feature_level::SCHEDULES } else { feature_level::COMPACTED_BATCHES };
         if level < required {
             let message =
                 format!("the cluster has feature level {level}; a restore requires {required}");

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::dead_letters::Letters;
+use highwater_client::feature_level;
 use highwater_client::queue::{KeptFilter, MessageSelection, NewQueue, Queue};
 use highwater_client::{Admin, Start, reason};
 
@@ -17,7 +18,6 @@ use crate::commands::dead_letters::all_steps;
 use crate::commands::queue::{
     definitions_if_supported, has_queues, share_group_configs, share_group_of,
 };
-use crate::commands::queue_update::KEPT_FILTERS_LEVEL;
 use crate::failure::Failure;
 
 const SKIP_HINT: &str = "leave a queue out with --skip-queues NAME";
@@ -92,12 +92,13 @@ impl Restorer<'_> {
         };
         let cluster = self.admin.cluster_info();
         let cluster = self.session.with_timeout("describing the cluster", cluster).await?;
-        if cluster.broker.feature_level >= KEPT_FILTERS_LEVEL {
+        if cluster.broker.feature_level >= feature_level::KEPT_FILTERS {
             return Ok(());
         }
         let message = format!(
-            "queue '{}' has messages of an earlier filter, which need feature level {KEPT_FILTERS_LEVEL}",
-            queue.name.escape_debug()
+            "queue '{}' has messages of an earlier filter, which need feature level {}",
+            queue.name.escape_debug(),
+            feature_level::KEPT_FILTERS
         );
         Err(Failure::error(message).hint(format!(
             "upgrade all nodes and run 'broker-cli cluster finalize', or {SKIP_HINT}"

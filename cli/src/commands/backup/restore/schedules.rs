@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, UNIX_EPOCH};
 
+use highwater_client::feature_level;
 use highwater_client::{NewSchedule, PublishTime, ScheduleFilter, ScheduleState, reason};
 use serde::Serialize;
 
@@ -16,8 +17,6 @@ use crate::{cron, env};
 
 /// The maximum size of a schedule's ID.
 const ID_BYTES_MAX: usize = 256;
-/// The feature level from which a cluster has recurring schedules.
-const RECURRING_LEVEL: u32 = 7;
 
 /// What becomes of the saved schedules.
 #[derive(Default, Serialize)]
@@ -110,11 +109,13 @@ impl Restorer<'_> {
         let cluster =
             self.session.with_timeout("describing the cluster", self.admin.cluster_info());
         let level = cluster.await?.broker.feature_level;
-        if level >= RECURRING_LEVEL {
+        if level >= feature_level::RECURRING {
             return Ok(());
         }
-        let message =
-            format!("recurring schedules need feature level {RECURRING_LEVEL}, not {level}");
+        let message = format!(
+            "recurring schedules need feature level {}, not {level}",
+            feature_level::RECURRING
+        );
         Err(Failure::error(message)
             .hint("upgrade all nodes, and run 'broker-cli cluster finalize'"))
     }

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use highwater_client::feature_level;
 use highwater_client::schema::{SchemaVersion, Schemas, UsedIds};
 
 use super::Restorer;
@@ -12,7 +13,6 @@ use crate::backup::repository::Repository;
 use crate::backup::schemas;
 use crate::commands::backup::warn;
 use crate::commands::schema::import::Import;
-use crate::commands::schema::read::FEATURE_LEVEL;
 use crate::failure::Failure;
 use crate::schema::import_plan::{ExistingSettings, describe};
 use crate::schema::{Slot, Snapshot, skip_later_ids, slot_of};
@@ -72,9 +72,11 @@ impl Restorer<'_> {
         }
         let cluster = self.admin.cluster_info();
         let cluster = self.session.with_timeout("describing the cluster", cluster).await?;
-        if cluster.broker.feature_level < FEATURE_LEVEL {
-            let message =
-                format!("the backup has schemas, which need feature level {FEATURE_LEVEL}");
+        if cluster.broker.feature_level < feature_level::SCHEMAS {
+            let message = format!(
+                "the backup has schemas, which need feature level {}",
+                feature_level::SCHEMAS
+            );
             return Err(Failure::error(message)
                 .hint("upgrade all nodes and run 'broker-cli cluster finalize'")
                 .and_hint(SKIP_HINT));

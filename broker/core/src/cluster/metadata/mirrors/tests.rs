@@ -1,5 +1,6 @@
 //! Tests of mirrors and tiering in the metadata. Every command is followed by a snapshot's restore.
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::{
     AddPartitions, DeleteTopic, FinishMirroredTopics, MirrorSurvey, MirrorSwitch,
     PartitionPlacement, RecordRecovery, SetMirrorPatterns, SuspendedSetting, UpdateTopic,
@@ -9,8 +10,8 @@ use prost::Message;
 use super::super::MetadataMachine;
 use super::super::tests::{create, machine};
 use super::*;
+use crate::cluster::command;
 use crate::cluster::settings::partition_settings::partition_settings;
-use crate::cluster::{MIRRORS_LEVEL, command};
 use crate::replica::StateMachine;
 
 const INVALID: &str = "INVALID_ARGUMENT";
@@ -28,7 +29,7 @@ impl Cluster {
     /// Has the topic `own`, and the mirror `m` of `m.*` with the topics `m.a` and `m.b`.
     fn new() -> Self {
         let mut cluster = Self { machine: machine(), mirror_id: 0 };
-        cluster.machine.state.feature_level = MIRRORS_LEVEL;
+        cluster.machine.state.feature_level = feature_level::MIRRORS;
         cluster.by_user(topic("own"), "");
         cluster.by_user(mirror("m", "m.*", true), "");
         cluster.mirror_id = cluster.mirror().id;
@@ -147,7 +148,7 @@ fn finish(ids: &[&str]) -> Change {
 #[test]
 fn switch_is_recorded_once_and_suspends_settings_as_its_topics_open() {
     let mut cluster = Cluster::new();
-    cluster.machine.state.feature_level = crate::cluster::MIRROR_RECORDS_LEVEL;
+    cluster.machine.state.feature_level = feature_level::MIRROR_RECORDS;
     cluster.by_mirror(set("m.a", ("retention.bytes", "5")), "");
     let survey = MirrorSurvey { topics: strings(&["m.a"]), ..Default::default() };
     cluster.change(Change::Survey(survey.clone()), "");

@@ -13,6 +13,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::feature_level;
 use highwater_wire::v1::FenceClaim;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -23,8 +24,8 @@ use super::{Address, Cluster, Delivery, Feature, Pending, Phase, Rpcs, poll_now}
 use crate::error::{BrokerError, ConditionError};
 use crate::replica::core::ClaimedFence;
 use crate::replica::{
-    Appended, CONDITIONS_LEVEL, Conditions, Expectations, MaySync, PartitionHandle,
-    PartitionSettings, stamp_idempotency_key,
+    Appended, Conditions, Expectations, MaySync, PartitionHandle, PartitionSettings,
+    stamp_idempotency_key,
 };
 
 const WRITERS: usize = 4;
@@ -211,7 +212,7 @@ impl Simulation {
 
 impl Feature for Simulation {
     fn feature_level(&self) -> u32 {
-        CONDITIONS_LEVEL
+        feature_level::CONDITIONS
     }
 
     fn set_up(

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_remote::format::Name;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
+use highwater_wire::feature_level;
 use highwater_wire::v1::Acks;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -20,7 +21,6 @@ use rand::rngs::SmallRng;
 use self::oracle::Oracle;
 use super::{Address, Cluster, Feature, Phase, Rpcs};
 use crate::replica::core::{Core, ProposalBody};
-use crate::replica::state::mirror::MIRROR_ENTRY_LEVEL;
 use crate::replica::{
     Conditions, MaySync, MirrorAppend, MirrorProgress, PartitionSettings, RemoteChange,
     RemotePointer,
@@ -140,7 +140,7 @@ impl Simulation {
 
 impl Feature for Simulation {
     fn feature_level(&self) -> u32 {
-        MIRROR_ENTRY_LEVEL
+        feature_level::MIRROR_ENTRY
     }
 
     fn set_up(

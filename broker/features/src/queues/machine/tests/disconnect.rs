@@ -1,7 +1,8 @@
 //! Tests of what broken streams, shutdowns and transfers cost a message.
 
+use highwater_wire::feature_level;
+
 use super::*;
-use crate::queues::machine::STORED_LOCKS_LEVEL;
 
 fn with_limit(count: usize, max_deliveries: u32) -> TestPartition {
     with_messages(count, |it| {
@@ -85,7 +86,7 @@ fn a_message_that_crashes_its_process_is_exhausted_without_the_others() {
 #[test]
 fn an_outage_is_not_stored_below_its_feature_level() {
     let mut partition = with_limit(1, 10);
-    partition.definitions.feature_level = STORED_LOCKS_LEVEL;
+    partition.definitions.feature_level = feature_level::STORED_LOCKS;
     partition.alter(|_| {});
     partition.take(1);
     partition.break_streams(&[1, 2]);

@@ -3,6 +3,7 @@
 //! JavaScript's numbers are exact only up to there, and ts-proto's default code throws on larger
 //! ones. A delivery ID has 64 bits, so its highest 11 travel in the unused bits of `generation`.
 
+use highwater_wire::feature_level;
 use highwater_wire::v1;
 
 use crate::error::BrokerError;
@@ -10,14 +11,12 @@ use crate::queues::Receipt;
 use crate::service::queues::parse_offset;
 use crate::service::wire_offset;
 
-/// The feature level from which every leader can put a split delivery ID together.
-const SPLIT_RECEIPTS_LEVEL: u32 = 7;
 const EXACT_BITS: u32 = f64::MANTISSA_DIGITS;
 const GENERATION_BITS: u32 = EXACT_BITS - (u64::BITS - EXACT_BITS);
 
 pub(super) fn to_wire(partition: u32, receipt: Receipt, feature_level: u32) -> v1::QueueReceipt {
     let Receipt { offset, mut delivery_id, mut generation } = receipt;
-    if feature_level >= SPLIT_RECEIPTS_LEVEL {
+    if feature_level >= feature_level::SPLIT_RECEIPTS {
         generation |= (delivery_id >> EXACT_BITS) << GENERATION_BITS;
         delivery_id &= (1 << EXACT_BITS) - 1;
     }

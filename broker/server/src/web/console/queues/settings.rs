@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
+use highwater_wire::feature_level;
 use highwater_wire::shell;
 use highwater_wire::v1;
 use highwater_wire::v1::loss_service_preview_request::Change;
@@ -13,7 +14,7 @@ use maud::{Markup, html};
 
 use super::frame::{self, QUEUE_ID};
 use super::settings_losses::{self, DISCARD};
-use crate::service::{KEPT_FILTERS_LEVEL, QueueSettings};
+use crate::service::QueueSettings;
 use crate::web::api::query;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::ui::form::{CONFIRMED, Form, INITIAL};
@@ -283,7 +284,7 @@ async fn ask_or_save(
     known: &[&str],
 ) -> Result<Response, HttpError> {
     let (principal, page) = (&caller.principal, paths::queue(&request.name, "/settings"));
-    let can_keep = web.service.cluster().broker_info().feature_level >= KEPT_FILTERS_LEVEL;
+    let can_keep = web.service.cluster().broker_info().feature_level >= feature_level::KEPT_FILTERS;
     let choice = fields.text(CONFIRMED);
     if choice.is_none() {
         let change = Change::UpdateQueue(request.clone());

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{FinishReassignment, NodeImage, ReassignPartitions, ReplicaLoad};
 
 use super::*;
-use crate::cluster::metadata::balance::BALANCE_LEVEL;
-use crate::cluster::metadata::{Metadata, REPLACED_LEVEL};
+use crate::cluster::metadata::Metadata;
 use crate::cluster::placement::moves::{Stuck, cause};
 use crate::cluster::planner::NodeFacts;
 use crate::cluster::{BalancePolicy, PartitionView, TopicView, command};
@@ -24,7 +24,7 @@ fn cluster(racks: &str, placed: &[&[NodeId]]) -> ClusterState {
     let partitions = (1..).zip(placed).map(partition).collect();
     let topic = TopicView { name: "orders".into(), id: "a".into(), partitions, config: [].into() };
     let mut metadata = Metadata {
-        feature_level: BALANCE_LEVEL,
+        feature_level: feature_level::BALANCE,
         nodes: racks.clone().map(|(id, _)| (id, node(id))).collect(),
         topics: [topic].into_iter().collect(),
         next_replica_id: 10_000,
@@ -293,7 +293,7 @@ fn node_that_restarts_at_once_after_each_crash_loses_its_replicas() {
 #[test]
 fn node_that_restarts_at_once_after_each_crash_loses_its_vote() {
     let mut state = cluster("----", &[&[1, 2, 4]]);
-    Arc::make_mut(&mut state.metadata).feature_level = REPLACED_LEVEL;
+    Arc::make_mut(&mut state.metadata).feature_level = feature_level::REPLACED;
     let crash_for = |state: &mut ClusterState, time| {
         let node = &mut state.nodes[2];
         (node.is_on_probation, node.crashes, node.crashing_for) = (true, 9, Some(time));

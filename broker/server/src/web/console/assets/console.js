@@ -35,8 +35,10 @@ function setZone(form) {
   if (!zone) return;
   const typed = form.querySelector("input[data-time]")?.value.trim() ?? "";
   const [, day, time] = typed.match(/^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d))?/) ?? [];
-  const date = new Date(`${day}T${time ?? "00:00"}`);
-  zone.value = zoneMinutes(Number.isNaN(date.getTime()) ? new Date() : date);
+  const local = `${day}T${time ?? "00:00"}`;
+  // A time that the clocks skip is moved forward, so its offset is that from before the change.
+  const minutes = Math.round((Date.parse(`${local}Z`) - Date.parse(local)) / 60_000);
+  zone.value = isUtc || Number.isNaN(minutes) ? zoneMinutes(new Date()) : minutes;
 }
 
 /** Shows a chart's values under the pointer. They come from its table, whose first row is the newest. */

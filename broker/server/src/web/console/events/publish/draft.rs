@@ -18,10 +18,16 @@ use crate::web::parameters::Parameters;
 /// The most text that the form is filled with.
 const DRAFT_BYTES_MAX: usize = 256 << 10;
 
-/// Renders the link to the form, if the event can be edited there.
+/// Renders the link to the form, or the reason why the event cannot be edited there.
 pub(in crate::web) fn edit_link(topic: &str, partition: u32, event: &DecodedRecord) -> Markup {
     let form = format!("/publish?partition={partition}&offset={}", event.stored.offset);
-    html! { @if texts(event).is_some() { a.button href=(paths::topic(topic, &form)) { "Edit a copy" } } }
+    html! {
+        @if texts(event).is_some() {
+            a.button href=(paths::topic(topic, &form)) { "Edit a copy" }
+        } @else {
+            span.none { "This event is too large for the form, or has bytes that it would change. Copy it with broker-cli." }
+        }
+    }
 }
 
 /// Returns the form's fields for a copy that has the event's schemas and partition.

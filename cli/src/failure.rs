@@ -25,7 +25,7 @@ pub(crate) enum Exit {
     NotAllowed = 4,
     /// The cluster did not respond in time.
     TimedOut = 5,
-    /// `apply --plan` found changes to make.
+    /// `apply --dry-run` found changes to make.
     Pending = 6,
     /// A schema breaks its subject's compatibility level.
     Incompatible = 7,

@@ -1,4 +1,5 @@
 //! h2 at both ends of a network that is slow, or that stops delivering.
+#![expect(clippy::disallowed_methods, reason = "the tests spawn the two ends and their network")]
 
 use std::future::pending;
 

@@ -167,7 +167,7 @@ fn changes_to_a_topic_name_the_queues_and_schedules_that_they_affect() {
     assert!(planned.contains("out of order"), "{planned}");
     assert_eq!(
         run("topic trim orders -p 0 --to 2 --yes"),
-        "note: 1 pending schedule will still be published\n"
+        "note: 1 pending schedule will still be published\nthis deletes 2 events from topic 'orders'\n"
     );
     fs::write(&file, "prune: {topics: [orders]}").unwrap();
     let pruned = cluster.json(&["apply", "--plan", "-o", "json", file.to_str().unwrap()])[0].take();
@@ -203,7 +203,7 @@ fn dry_runs_change_nothing_even_with_yes() {
     };
     let before = state();
     for (line, expected) in [
-        ("topic delete orders", "2 events"),
+        ("topic delete orders", "all its events: 2"),
         ("topic trim orders --to end", "2 events"),
         ("queue seek q --to end", "without --dry-run"),
         ("queue delete q", "without --dry-run"),

@@ -172,13 +172,15 @@ fn every_command_accepts_the_option_and_is_in_a_scenario() {
         let output = cli(dir.path(), &words(&format!("{path}-o json -h")));
         assert!(output.status.success(), "{path}: {}", stderr(&output));
         let help = stdout(&output);
-        let Some((_, list)) = help.split_once("Commands:\n") else {
+        let heading = if path.is_empty() { "Events:\n" } else { "Commands:\n" };
+        let Some((_, list)) = help.split_once(heading) else {
             let runs_it = |line: &str| format!("{} ", line.trim()).starts_with(&path);
             assert!(!path.is_empty() && scenarios.lines().any(runs_it), "no scenario has: {path}");
             continue;
         };
         // A wrapped description is indented further, and so has an empty name.
-        let names = list.lines().map_while(|line| line.strip_prefix("  ")?.split(' ').next());
+        let lines = list.lines().take_while(|line| !line.to_lowercase().ends_with("options:"));
+        let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
         pending.extend(
             names.filter(|name| !["", "help"].contains(name)).map(|name| format!("{path}{name} ")),
         );

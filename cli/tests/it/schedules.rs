@@ -4,6 +4,7 @@ use highwater_client::{Client, Record, ScheduleFilter};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
+use crate::secured::SecuredCluster;
 use crate::{cli, stderr, stdout};
 
 fn start() -> Cluster {
@@ -172,4 +173,21 @@ fn schedules_of_a_topic_or_prefix_are_counted_and_then_cancelled() {
     assert_eq!(stderr(&cancel(&["-y", "--topic", "orders"])), "cancelled 1 schedule\n");
     assert_eq!(listed(&cluster, &[]), ["other"]);
     assert_eq!(stderr(&cancel(&["other"])), "cancelled schedule 'other'\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cancelling_fails_if_permissions_may_hide_the_schedules() {
+    let secured = SecuredCluster::start().await;
+    secured.run_ok(1, &["user", "add", "eve", "--may", "see topic mail"]);
+    let key_file = secured.dir.path().join("key");
+    std::fs::write(&key_file, secured.run_ok(1, &["user", "key", "add", "eve"])).unwrap();
+    secured.run_ok(1, &["auth", "on"]);
+    let servers = secured.cluster.servers();
+    let cancel = |line: &str| secured.cli(&servers, &Vec::from_iter(line.split(' ')));
+    highwater_testing::until("the hidden topics are reported", || async {
+        let output = cancel("schedule cancel --prefix trial --api-key-file key");
+        output.status.code() == Some(4) && stderr(&output).contains("others are hidden")
+    })
+    .await;
+    secured.run_ok(1, &["schedule", "cancel", "--prefix", "trial"]);
 }

@@ -240,7 +240,8 @@ async fn publish_form_writes_plain_text_to_a_topic_with_a_schema_only_if_that_is
     let draft = site.page(&link(&site.page("/topics/orders/0/0").await, "Edit a copy")).await;
     assert!(draft.contains(&format!("value=\"id:{id}\" selected")), "{draft}");
     produce(&site, vec![value(vec![0xff].into())]).await;
-    assert!(!site.page("/topics/orders/0/2").await.contains("Edit a copy"));
+    let page = site.page("/topics/orders/0/2").await;
+    assert!(!page.contains("Edit a copy") && page.contains("has bytes that it would change"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

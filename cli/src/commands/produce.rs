@@ -120,7 +120,7 @@ fn stall_timeout(session: &Session) -> Duration {
     session.timeout.saturating_sub(diagnosis::DIAGNOSIS_TIMEOUT).max(session.timeout / 2)
 }
 
-/// The first record that was not written.
+/// A record that was not written.
 #[derive(Debug)]
 struct FailedRecord {
     position: InputPosition,
@@ -191,8 +191,8 @@ struct Publisher<'a> {
     /// The records that are neither acknowledged nor rejected, oldest first.
     pending: VecDeque<InputPosition>,
     failed: Option<FailedRecord>,
-    /// The first record that has caused the rejection of a batch that starts before it.
-    rejected: Option<Failure>,
+    /// The first record for which the broker has rejected a batch. The batch may start before it.
+    rejected: Option<FailedRecord>,
     /// The number of records after the failed one that were written anyway.
     written_after_failure: u64,
 }
@@ -280,16 +280,11 @@ impl<'a> Publisher<'a> {
                 self.written_after_failure += u64::from(self.has_failed_before(position));
                 self.report.acknowledged(&ack)
             }
-            Err(error) if error.rejected_index() == Some(index) => {
-                let failure = rejection_of(position, error);
-                if index == 0 {
-                    self.fail(position, failure);
-                } else {
-                    self.rejected.get_or_insert(failure);
-                }
-                Ok(())
-            }
             Err(error) => {
+                if error.rejected_index() == Some(index) {
+                    let error = rejection_of(position, error.clone());
+                    self.rejected.get_or_insert(FailedRecord { position, error });
+                }
                 // The broker rejects a whole batch. Only the first record is certainly alone in one.
                 let may_be_another = error.reason() == reason::INVALID_BATCH && position.index > 0;
                 let prefix = if may_be_another { "the batch that starts at " } else { "" };
@@ -327,9 +322,10 @@ impl<'a> Publisher<'a> {
     fn take_failure(&mut self) -> Option<FailedRecord> {
         let FailedRecord { position, error } = self.failed.take()?;
         let error = match self.rejected.take().filter(|_| error.has_reason(reason::INVALID_BATCH)) {
-            Some(rejected) => {
-                rejected.hint(format!("it was sent together with events from {position} on"))
-            }
+            Some(rejected) if rejected.position.index == position.index => rejected.error,
+            Some(rejected) => rejected
+                .error
+                .hint(format!("the first batch that was rejected starts at {position}")),
             None => error,
         };
         Some(FailedRecord { position, error })

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use highwater_client::{Admin, Client};
+use highwater_client::{Admin, Client, shell};
 
 use super::range::Source;
 use super::search::{self, Search};
@@ -14,6 +14,7 @@ use super::{Style, isolation, write_event};
 use crate::args::Consume;
 use crate::commands::Session;
 use crate::commands::offsets::Bounds;
+use crate::env;
 use crate::failure::Failure;
 use crate::output::{notice, quiet_on_broken_pipe};
 use crate::position::Position;
@@ -126,22 +127,42 @@ impl Ends {
         admin: &Admin,
         group: &str,
     ) -> Result<(), Failure> {
+        let (mut previous, mut progressed_at, mut has_warned) =
+            (BTreeMap::new(), env::now(), false);
         loop {
-            let offsets = session
-                .with_timeout("reading the committed offsets", admin.committed_offsets(group))
-                .await?;
-            let committed = BTreeMap::from_iter(
-                offsets.into_iter().map(|it| ((it.topic, it.partition), it.offset)),
-            );
-            let is_reached =
-                |(partition, end): (&(String, u32), &End)| match committed.get(partition) {
-                    Some(offset) => *offset >= end.offset,
-                    None => !end.is_after_start,
-                };
-            if self.0.iter().all(is_reached) {
-                return Ok(());
+            let context = "reading the committed offsets";
+            let offsets = match session.with_timeout(context, admin.committed_offsets(group)).await
+            {
+                Ok(offsets) => Some(offsets),
+                // The members report a lasting outage, and a blocked output also delays this request.
+                Err(failure) if failure.suggests_outage() => None,
+                Err(failure) => return Err(failure),
+            };
+            if let Some(offsets) = offsets {
+                let committed = offsets.into_iter().map(|it| ((it.topic, it.partition), it.offset));
+                let committed = BTreeMap::from_iter(committed);
+                if self.are_reached_by(&committed) {
+                    return Ok(());
+                }
+                if committed != previous {
+                    (previous, progressed_at) = (committed, env::now());
+                }
+            }
+            if !has_warned && env::now() >= progressed_at + session.timeout {
+                has_warned = true;
+                notice(&format!(
+                    "warning: the group makes no progress towards the end; 'broker-cli group describe {}' shows why",
+                    shell::quote(group)
+                ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    fn are_reached_by(&self, committed: &BTreeMap<(String, u32), i64>) -> bool {
+        self.0.iter().all(|(partition, end)| match committed.get(partition) {
+            Some(offset) => *offset >= end.offset,
+            None => !end.is_after_start,
+        })
     }
 }

@@ -17,7 +17,7 @@ use highwater_client::feature_level;
 use highwater_client::{Acl, Admin, Client, NewTopic, TopicListing, inspection};
 
 use self::dry_run::Checks;
-use super::balance::{self};
+use super::balance;
 use super::{Session, losses};
 use crate::acl;
 use crate::args::Apply;

@@ -64,3 +64,8 @@ async fn unreachable(client: &Client) -> Vec<String> {
 async fn problems(client: &Client) -> Vec<String> {
     client.admin().health().await.map(|health| health.problems).unwrap_or_default()
 }
+
+/// Diagnoses a failure if an outage may have caused it.
+pub(super) async fn diagnose_outage(client: &Client, failure: Failure) -> Failure {
+    if failure.suggests_outage() { diagnose(client, failure).await } else { failure }
+}

@@ -13,7 +13,7 @@ use highwater_client::{Auth, Client, Quota, Right};
 
 use super::Session;
 use super::apply::users::access_state;
-use super::balance::{self};
+use super::balance;
 use super::mirror::list_active;
 use super::queue::{definitions_if_supported, share_group_configs};
 use super::quota::all_quotas;

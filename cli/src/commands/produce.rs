@@ -23,7 +23,7 @@ use futures::future::{Fuse, FusedFuture};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use highwater_client::{
-    Ack, Acks, Client, Compression, Producer, Record, SendError, Ticket, Transaction, reason,
+    Ack, Acks, Compression, Producer, Record, SendError, Ticket, Transaction, reason,
 };
 use indicatif::ProgressBar;
 use tokio::time::Instant;
@@ -111,7 +111,7 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
     done?;
     match publisher.resumable_failure() {
         None => Ok(producer.close().await?),
-        Some(failed) => Err(diagnose(&client, failed).await),
+        Some(failed) => Err(diagnosis::diagnose_outage(&client, failed).await),
     }
 }
 
@@ -125,11 +125,6 @@ fn stall_timeout(session: &Session) -> Duration {
 struct FailedRecord {
     position: InputPosition,
     error: Failure,
-}
-
-/// Adds the cluster's problems to a failure that an outage may have caused.
-async fn diagnose(client: &Client, failure: Failure) -> Failure {
-    if failure.suggests_outage() { diagnosis::diagnose(client, failure).await } else { failure }
 }
 
 /// Returns the failure of the record at `position`, for which the broker has rejected its batch.

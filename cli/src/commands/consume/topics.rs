@@ -40,9 +40,7 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let reader = TopicReader { session, client, consume, position };
     match reader.run(style).await {
-        Err(failure) if failure.suggests_outage() => {
-            Err(diagnosis::diagnose(client, failure).await)
-        }
+        Err(failure) => Err(diagnosis::diagnose_outage(client, failure).await),
         outcome => outcome,
     }
 }

@@ -4,9 +4,10 @@ use futures::StreamExt;
 use highwater_client::{Client, LARGE_BATCH_BYTES_MAX, Record, SendError, reason};
 
 use super::records::{InputPosition, Records};
-use super::{Report, diagnose, rejection_of, stall_timeout};
+use super::{Report, rejection_of, stall_timeout};
 use crate::args::Produce;
 use crate::commands::Session;
+use crate::commands::diagnosis::diagnose_outage;
 use crate::failure::Failure;
 use crate::output::notice;
 
@@ -57,7 +58,7 @@ pub(super) async fn run(
     }
     let acks = match batch.send_together(records).await {
         Ok(acks) => acks,
-        Err(error) => return Err(diagnose(client, rejected(error, &positions)).await),
+        Err(error) => return Err(diagnose_outage(client, rejected(error, &positions)).await),
     };
     let mut report = Report::new(topic, session.format());
     acks.iter().try_for_each(|ack| report.acknowledged(ack))?;

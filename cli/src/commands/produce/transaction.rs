@@ -5,9 +5,10 @@ use std::time::Duration;
 use highwater_client::{Client, TransactionError, reason};
 
 use super::records::Records;
-use super::{DELIVERY_TIMEOUT_MIN, LINGER, Publisher, Sink, diagnose};
+use super::{DELIVERY_TIMEOUT_MIN, LINGER, Publisher, Sink};
 use crate::args::Produce;
 use crate::commands::Session;
+use crate::commands::diagnosis::diagnose_outage;
 use crate::failure::Failure;
 use crate::output::notice;
 use crate::signals::interrupted;
@@ -41,7 +42,7 @@ pub(super) async fn run(
     let publishing = async {
         publisher.run(records).await?;
         if let Some(failed) = publisher.take_failure() {
-            return Err(diagnose(client, failed.error).await);
+            return Err(diagnose_outage(client, failed.error).await);
         }
         tokio::time::sleep(SIGNAL_GRACE).await;
         Ok(())

@@ -259,7 +259,7 @@ impl Admin {
     /// Returns whether the cluster is healthy, and any problems.
     pub async fn health(&self) -> Result<ClusterHealth, AdminError> {
         let request = v1::GetHealthRequest {};
-        let response = self.call(RetryMode::Always, request).await?;
+        let response = self.call_hedged(request).await?;
         Ok(response.into())
     }
 

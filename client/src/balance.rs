@@ -65,6 +65,6 @@ impl Admin {
     pub async fn check_health_without_rack(&self, rack: &str) -> Result<HealthCheck, AdminError> {
         let mut request = v1::CheckRackRequest::default();
         request.rack = rack.to_owned();
-        Ok(HealthCheck::from_wire(self.call(RetryMode::Always, request).await?))
+        Ok(HealthCheck::from_wire(self.call_hedged(request).await?))
     }
 }

@@ -34,9 +34,13 @@ impl Admin {
     ) -> Result<HealthReport, AdminError> {
         let mut request = v1::SurveyHealthRequest::default();
         request.includes_applications = includes_applications;
-        match self.call(RetryMode::Always, request).await {
+        let (shared, started_at) = (&self.client.shared, self.client.shared.env.now());
+        match self.call_hedged(request).await {
             Ok(report) if is_cut_off(&report) => {
-                Ok(self.ask_others(request).await.unwrap_or(report))
+                let elapsed = shared.env.now().saturating_duration_since(started_at);
+                let time_left = shared.config.request_timeout.saturating_sub(elapsed);
+                let timeout = time_left.min(SECOND_OPINION_TIMEOUT);
+                Ok(self.ask_others(request, timeout).await.unwrap_or(report))
             }
             Err(error) if error.reason() == reason::UNIMPLEMENTED => {
                 self.survey_older_broker(includes_applications).await
@@ -46,12 +50,17 @@ impl Admin {
     }
 
     /// Returns the report of any node that reaches a majority.
-    async fn ask_others(&self, request: v1::SurveyHealthRequest) -> Option<HealthReport> {
-        let (shared, timeout) = (&self.client.shared, SECOND_OPINION_TIMEOUT);
+    async fn ask_others(
+        &self,
+        request: v1::SurveyHealthRequest,
+        timeout: Duration,
+    ) -> Option<HealthReport> {
+        let shared = &self.client.shared;
         let ask = |address: Arc<str>| async move {
             let deadline = shared.env.now() + timeout;
             let channel = shared.connections.channel(&address, deadline).await.ok()?;
             let request = Request::new(AnyMessage::new(request));
+            let timeout = deadline.saturating_duration_since(shared.env.now());
             let response = send(channel, v1::SurveyHealthRequest::PATH, request, timeout).await;
             let report: HealthReport = decode(response.ok()?).ok()?.into_inner();
             (!is_cut_off(&report)).then_some(report)

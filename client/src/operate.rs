@@ -133,7 +133,7 @@ impl Admin {
     /// can move to the next node. With `without_node`, checks whether that node can be stopped now.
     pub async fn check_health(&self, without_node: Option<u64>) -> Result<HealthCheck, AdminError> {
         let request = v1::CheckHealthRequest { without_node_id: without_node.unwrap_or(0) };
-        Ok(HealthCheck::from_wire(self.call(RetryMode::Always, request).await?))
+        Ok(HealthCheck::from_wire(self.call_hedged(request).await?))
     }
 
     /// Gives every partition of a topic `replication_factor` replicas, and returns how many

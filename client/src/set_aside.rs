@@ -1,5 +1,6 @@
 //! The copies that a recovery has set aside, which may have events that their partitions lack.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use highwater_wire::v1;
@@ -16,8 +17,8 @@ use crate::unary::RetryMode;
 pub struct SetAsideCopies {
     /// The copies on the nodes that have listed theirs.
     pub copies: Vec<SetAsideCopy>,
-    /// The other nodes.
-    pub silent_nodes: Vec<u64>,
+    /// Why each other node did not, by its ID.
+    pub node_errors: BTreeMap<u64, String>,
 }
 
 /// A copy of a partition that no longer serves.
@@ -79,7 +80,7 @@ impl Admin {
             has_unknown_gaps: copy.has_unknown_gaps,
             error: Some(copy.error).filter(|error| !error.is_empty()),
         });
-        Ok(SetAsideCopies { copies: copies.collect(), silent_nodes: listed.silent_node_ids })
+        Ok(SetAsideCopies { copies: copies.collect(), node_errors: listed.node_errors })
     }
 
     /// Deletes copies that a node has set aside, or all of them if `directories` is empty. Returns

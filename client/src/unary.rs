@@ -48,6 +48,8 @@ pub(crate) struct CallOptions<'a> {
     pub(crate) timeout: Option<Duration>,
     /// Whether one attempt may take all of that time, even though the call can be retried.
     pub(crate) is_slow: bool,
+    /// Whether to start with the second node, because the first is being asked already.
+    pub(crate) is_hedge: bool,
     pub(crate) isolation: Isolation,
     /// How long the request asks the broker to wait.
     pub(crate) wait_max: Duration,
@@ -96,6 +98,28 @@ impl Admin {
         Ok(self.call_with(options, request).await?.into_inner())
     }
 
+    /// Makes a read-only call that takes long if any node is slow. One node may spend the whole
+    /// request timeout on it, but after a quarter of that, a second one is asked too.
+    pub(crate) async fn call_hedged<R: Unary>(
+        &self,
+        request: R,
+    ) -> Result<R::Response, AdminError> {
+        let timeout = self.client.shared.config.request_timeout;
+        let call = |timeout, is_hedge| {
+            let timeout = Some(timeout);
+            let options = CallOptions { timeout, is_slow: true, is_hedge, ..Default::default() };
+            self.call_with(options, request.clone())
+        };
+        let hedge = async {
+            tokio::time::sleep(timeout / 4).await;
+            call(timeout - timeout / 4, true).await
+        };
+        tokio::select! {
+            response = call(timeout, false) => response.map(Response::into_inner),
+            Ok(response) = hedge => Ok(response.into_inner()),
+        }
+    }
+
     /// Makes a call, and returns the response with its headers.
     pub(crate) async fn call_with<R: Unary>(
         &self,
@@ -120,7 +144,10 @@ impl Admin {
         let mut backoff = Backoff::default();
         let mut last_error = None;
         loop {
-            let candidates = shared.metadata.candidates(NodeOrder::Sticky);
+            let mut candidates = shared.metadata.candidates(NodeOrder::Sticky);
+            if options.is_hedge && !candidates.is_empty() {
+                candidates.rotate_left(1);
+            }
             let node_count = u32::try_from(candidates.len()).unwrap_or(u32::MAX).max(1);
             for address in candidates {
                 let remaining = deadline.saturating_duration_since(shared.env.now());

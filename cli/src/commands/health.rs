@@ -32,8 +32,10 @@ const STUCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it may take to find a route to a node and call it.
 const REACH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long `--wait` looks for events at risk, once it has its result.
-const RISKS_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long `--wait` looks for events at risk, once it has its result. Within these bounds, it is
+/// what remains of the timeout.
+const RISKS_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+const RISKS_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
 /// The kinds that `attention` has, but that the table shows as problems or notices.
 const HEALTH_KINDS: [&str; 3] = ["node_down", "cluster_problem", "transaction_open"];
@@ -103,13 +105,14 @@ struct StopView<'a> {
 
 /// Prints the cluster's health. With `wait`, prints the first survey that passes, or the last.
 pub(crate) async fn health(session: &Session, wait: bool) -> Result<(), Failure> {
+    let deadline = env::now() + session.timeout;
     let report = match wait {
         true => repeat_until_safe(session, async || survey(session, false).await, check_of).await?,
         false => survey(session, true).await?,
     };
     let view = HealthView::new(&report, wait);
     let (attention, is_complete) = match wait {
-        true => risks(session, view.healthy).await,
+        true => risks(session, view.healthy, deadline.saturating_duration_since(env::now())).await,
         false => (view.attention.clone(), true),
     };
     let is_unchecked = |finding: &HealthFinding| UNCHECKED_KINDS.contains(&&*finding.kind);
@@ -160,16 +163,21 @@ fn headline(health: &HealthView, attention: Option<&Attention>, has_failed_check
 
 /// Returns only the findings that put events at risk, and whether everything was checked. A failure
 /// must not affect the exit code of `--wait`.
-async fn risks(session: &Session, is_healthy: bool) -> (Option<Attention>, bool) {
+async fn risks(
+    session: &Session,
+    is_healthy: bool,
+    time_left: Duration,
+) -> (Option<Attention>, bool) {
     let look = async || Ok(session.connect().await?.admin().attention().await?);
     // The broker's statistics can be older than the recovery that `--wait` has just seen.
-    look_for_risks(look, is_healthy).await
+    look_for_risks(look, is_healthy, time_left.clamp(RISKS_TIMEOUT_MIN, RISKS_TIMEOUT_MAX)).await
 }
 
-/// Calls `look` within [`RISKS_TIMEOUT`]; with `repeats`, until a report is complete.
+/// Calls `look` within `timeout`; with `repeats`, until a report is complete.
 async fn look_for_risks(
     look: impl AsyncFn() -> Result<Attention, Failure>,
     repeats: bool,
+    timeout: Duration,
 ) -> (Option<Attention>, bool) {
     let mut last = None;
     let is_complete = async {
@@ -189,7 +197,7 @@ async fn look_for_risks(
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    let is_complete = tokio::time::timeout(RISKS_TIMEOUT, is_complete).await.unwrap_or(false);
+    let is_complete = tokio::time::timeout(timeout, is_complete).await.unwrap_or(false);
     (last, is_complete)
 }
 
@@ -299,8 +307,8 @@ async fn repeat_until_safe<T>(
     let deadline = env::now() + session.timeout;
     let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
     let mut stuck_since = None;
-    let last = loop {
-        let last = attempt().await;
+    let mut last = attempt().await;
+    loop {
         let check = last.as_ref().map(check_of);
         let needs_operator =
             check.as_ref().is_ok_and(|it| it.problems.iter().any(|it| it.needs_operator));
@@ -310,8 +318,8 @@ async fn repeat_until_safe<T>(
             Ok(check) => check.is_safe || is_stuck,
             Err(failure) => failure.exit_code() == Exit::Usage as u8,
         };
-        if is_done || env::now() >= deadline {
-            break last;
+        if is_done {
+            break;
         }
         if let Some(spinner) = &spinner {
             let message = match check {
@@ -324,8 +332,15 @@ async fn repeat_until_safe<T>(
             spinner.set_message(escape::line(&message).into_owned());
             spinner.tick();
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    };
+        let next = async {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            attempt().await
+        };
+        match tokio::time::timeout(deadline.saturating_duration_since(env::now()), next).await {
+            Ok(result) => last = result,
+            Err(_elapsed) => break,
+        }
+    }
     if let Some(spinner) = spinner {
         spinner.finish_and_clear();
     }
@@ -338,7 +353,8 @@ mod tests {
 
     #[tokio::test]
     async fn failed_look_for_risks_is_not_reported_as_plainly_healthy() {
-        let (risks, is_complete) = look_for_risks(async || Err(Failure::error("")), true).await;
+        let (risks, is_complete) =
+            look_for_risks(async || Err(Failure::error("")), true, RISKS_TIMEOUT_MAX).await;
         let mut report = HealthReport::default();
         report.is_healthy = true;
         let health = HealthView::new(&report, true);

@@ -3,6 +3,7 @@
 
 mod compare;
 
+use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 
@@ -68,40 +69,49 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
         Err(error) => copy.error = Some(error.to_string()),
     };
     stream::iter(readable).for_each_concurrent(CONCURRENT_COMPARISONS_MAX, compare).await;
-    let mut silent = listed.silent_nodes;
-    silent.retain(|silent| args.node.is_none_or(|node| node == *silent));
+    let mut node_errors = listed.node_errors;
+    node_errors.retain(|failed, _| args.node.is_none_or(|node| node == *failed));
     if let Some(node) = args.node.filter(|_| args.delete) {
         let is_all = args.topic.is_none() && args.directory.is_none();
         if is_all && args.discard_events {
             return delete(session, &admin, node, None).await;
         }
+        check_listed(&node_errors)?;
         if !args.discard_events {
-            check_nothing_is_lost(node, &copies, silent.is_empty())?;
+            check_nothing_is_lost(node, &copies)?;
         }
         // A replica that conflicts with its partition is listed before it is set aside.
         copies.retain(|copy| args.directory.is_some() || copy.directory.starts_with("set-aside/"));
         return delete(session, &admin, node, Some(&copies)).await;
     }
-    if !silent.is_empty() {
-        notice(&format!("warning: node {} did not list its copies", list(&silent)));
-    }
     if args.partition.is_none() {
         let views: Vec<CopyView<'_>> = copies.iter().map(Into::into).collect();
-        return output::show(session.format(), &views, |_| copy_table(&copies));
+        output::show(session.format(), &views, |_| copy_table(&copies, node_errors.is_empty()))?;
+        return check_listed(&node_errors);
     }
-    let (copy, ranges) = choose(&copies, args.offset)?;
-    print_events(&admin, copy, &ranges).await
+    // What can be read is printed, but only a complete search succeeds or finds nothing.
+    let search = check_listed(&node_errors).and_then(|()| match args.offset {
+        None => check_readable(&copies, "--offset prints as much of one as can be read"),
+        Some(_) => Ok(()),
+    });
+    match choose(&copies, args.offset) {
+        Ok((copy, ranges)) => print_events(&admin, copy, &ranges).await.and(search),
+        Err(failure) => search.and(Err(failure)),
+    }
+}
+
+/// Fails if a node did not list its copies, since it may have any.
+fn check_listed(node_errors: &BTreeMap<u64, String>) -> Result<(), Failure> {
+    if node_errors.is_empty() {
+        return Ok(());
+    }
+    let causes = Vec::from_iter(node_errors.values().cloned()).join("; ");
+    Err(Failure::error(format!("not all copies could be listed: {causes}"))
+        .hint("repair or remove those nodes, or select another with --node"))
 }
 
 /// Health names `--delete` as a remedy, so `--yes` alone must not destroy the last copy of an event.
-fn check_nothing_is_lost(
-    node: u64,
-    copies: &[SetAsideCopy],
-    is_listed: bool,
-) -> Result<(), Failure> {
-    if !is_listed {
-        return Err(Failure::new(Exit::TimedOut, format!("node {node} did not list its copies")));
-    }
+fn check_nothing_is_lost(node: u64, copies: &[SetAsideCopy]) -> Result<(), Failure> {
     check_readable(copies, "--discard-events deletes it unread")?;
     let unique = copies.iter().filter(|it| it.has_unknown_gaps || !lost_ranges(it).is_empty());
     let unique = Vec::from_iter(unique.map(|it| &it.directory));
@@ -166,9 +176,9 @@ fn name(copy: &SetAsideCopy) -> &str {
     copy.topic.as_deref().unwrap_or(&copy.topic_id)
 }
 
-fn copy_table(copies: &[SetAsideCopy]) -> String {
+fn copy_table(copies: &[SetAsideCopy], is_complete: bool) -> String {
     if copies.is_empty() {
-        return "found no copy that was set aside\n".to_owned();
+        return if is_complete { "found no copy that was set aside\n" } else { "" }.to_owned();
     }
     let rows = copies.iter().map(|copy| {
         let ranges = Vec::from_iter(lost_ranges(copy).iter().map(|it| describe_range(copy, it)));
@@ -195,12 +205,11 @@ fn choose(
     copies: &[SetAsideCopy],
     offset: Option<i64>,
 ) -> Result<(&SetAsideCopy, Vec<Range<i64>>), Failure> {
-    if offset.is_none() {
-        check_readable(copies, "--offset prints as much of one as can be read")?;
-    }
     let ranges =
         |copy| offset.map_or_else(|| lost_ranges(copy), |it| Vec::from_iter(Some(it..i64::MAX)));
-    let candidates: Vec<_> = copies.iter().filter(|copy| !ranges(copy).is_empty()).collect();
+    let is_usable = |copy: &SetAsideCopy| offset.is_some() || copy.error.is_none();
+    let candidates: Vec<_> =
+        copies.iter().filter(|copy| is_usable(copy) && !ranges(copy).is_empty()).collect();
     let Some(&longest) = candidates.iter().max_by_key(|copy| copy.end_offset) else {
         return Err(match copies {
             [] => Failure::new(Exit::NotFound, "found no such copy")

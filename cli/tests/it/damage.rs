@@ -326,6 +326,33 @@ fn an_unreadable_copy_hides_no_other_and_is_not_deleted_unasked() {
 }
 
 #[test]
+fn a_search_that_misses_a_node_prints_the_rest_and_fails() {
+    let nodes = Nodes::start(3);
+    nodes.run_ok("topic create orders -p1");
+    nodes.produce("produce orders", "first\n");
+    nodes.run_ok("cluster health --wait");
+    nodes.kill(&[0]);
+    let set_aside = |index: usize| nodes.data_dirs[index].join("set-aside");
+    std::fs::create_dir_all(set_aside(0)).unwrap();
+    copy_dir(&nodes.data_dirs[0].join("groups/1"), &set_aside(0).join("1-1"));
+    nodes.restart(&[0], || ());
+    _ = std::fs::remove_dir(set_aside(1));
+    std::os::unix::fs::symlink("set-aside", set_aside(1)).unwrap();
+
+    nodes.until_output("cluster health", "node 2: set-aside/ holds an unknown amount");
+    for (arguments, printed) in
+        [("", "set-aside/1-1"), (" orders -p0 --offset 0", "first"), (" --node 2", "")]
+    {
+        let output = nodes.run(&format!("cluster lost-events{arguments}"));
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(stdout.contains(printed) && !stdout.contains("found no"), "{output:?}");
+        assert!(stderr(&output).contains("node 2 cannot access its copies"), "{output:?}");
+        assert_eq!(output.status.code(), Some(1));
+    }
+    nodes.run_ok("cluster lost-events --node 1");
+}
+
+#[test]
 fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
     let nodes = Nodes::start(3);
     let create = |topic: &str, dead_node: u64| {

@@ -4,6 +4,7 @@
 //! simulator checks the same verdicts that users see. A dead node, a broken link or a stalled disk
 //! is one finding, however many partitions it affects.
 
+mod cutoff;
 mod minority;
 mod node_faults;
 mod outages;
@@ -16,6 +17,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use highwater_wire::v1;
 
+pub use self::cutoff::Cutoff;
 pub use self::minority::Minority;
 use self::outages::Outage;
 pub use self::outages::{Availability, DeadNode};

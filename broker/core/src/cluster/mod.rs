@@ -44,7 +44,9 @@ pub use crate::ids::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 pub use crate::replica::engine::WORKERS_MAX;
 pub use fan_out::{fan_out, group_by_node};
 pub use health::reports::{AddressProbes, NodeReports};
-pub use health::{Availability, DeadNode, Health, Minority, Observations, PartitionNames, Survey};
+pub use health::{
+    Availability, Cutoff, DeadNode, Health, Minority, Observations, PartitionNames, Survey,
+};
 pub use highwater_wire::internal::StopMirroredTopics as MirrorStop;
 pub use membership::bootstrap::FEATURE_LEVEL;
 pub use membership::rollback_timer::FINALIZE_AFTER_MS;

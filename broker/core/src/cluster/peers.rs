@@ -37,6 +37,8 @@ pub(super) struct Peers {
     listening: Mutex<Listening>,
     /// Monotonic time of each peer's last message.
     last_seen: Mutex<LiteMap<NodeId, Duration>>,
+    /// When a message of each peer was first missed.
+    awaited_since: Mutex<LiteMap<NodeId, Duration>>,
     /// The feature level in each peer's last handshake.
     levels: Mutex<HashMap<NodeId, u32>>,
     /// Peers whose stream has broken since their last handshake.
@@ -51,6 +53,7 @@ impl Peers {
             listening: Mutex::new(Listening { since: now, until: now }),
             clock,
             last_seen: Mutex::default(),
+            awaited_since: Mutex::default(),
             levels: Mutex::default(),
             disconnected: Mutex::default(),
         }
@@ -66,6 +69,13 @@ impl Peers {
     pub(super) fn silence(&self, node: NodeId) -> Option<Duration> {
         let last_seen = self.last_seen.lock().get(&node).copied()?;
         Some(self.clock.monotonic().saturating_sub(last_seen))
+    }
+
+    /// Returns the time since the first call for a node. One that has just joined was not silent
+    /// before that.
+    pub(super) fn awaited_for(&self, node: NodeId) -> Duration {
+        let now = self.clock.monotonic();
+        now.saturating_sub(*self.awaited_since.lock().entry(node).or_insert(now))
     }
 
     /// Returns when this process started, or last resumed from a pause. The status loop calls this
@@ -126,6 +136,17 @@ mod tests {
             peers.listening_since().as_secs()
         };
         assert_eq!([3, 6, 60, 61].map(since_at), [0, 0, 60, 60]);
+    }
+
+    #[test]
+    fn new_member_is_awaited_only_from_its_join() {
+        let clock = Arc::new(ManualClock::default());
+        let peers = Peers::new(clock.clone());
+        let awaited_at = |seconds| {
+            *clock.0.lock() = Duration::from_secs(seconds);
+            peers.awaited_for(4).as_secs()
+        };
+        assert_eq!([60, 62].map(awaited_at), [0, 2]);
     }
 
     #[test]

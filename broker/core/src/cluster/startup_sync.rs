@@ -111,7 +111,8 @@ impl Node {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
-            let reports = self.fetch_member_reports(pending.keys().copied().collect()).await;
+            let reports =
+                self.fetch_member_reports(pending.keys().copied().collect(), Duration::MAX).await;
             behind = self.count_behind(&mut pending, &reports);
         }
     }

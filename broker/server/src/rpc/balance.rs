@@ -5,7 +5,7 @@ use tonic::{Request, Response, Status};
 
 use super::caller_of;
 use super::calls::Calls;
-use super::listener_context::ListenerContext;
+use super::listener_context::{ListenerContext, cutoff_of};
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.BalanceService/GetBalance", context, get_balance);
@@ -70,6 +70,7 @@ async fn check_rack(
     request: Request<v1::CheckRackRequest>,
 ) -> Result<Response<v1::CheckHealthResponse>, Status> {
     let (caller, rack) = (caller_of(&request)?, &request.get_ref().rack);
-    let checked = context.service.monitoring().health_without_rack(&caller, rack).await;
+    let checked =
+        context.service.monitoring().health_without_rack(&caller, rack, cutoff_of(&request)).await;
     context.respond(checked.map(|it| (&it.to_report()).into()))
 }

@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 
 use super::caller_of;
 use super::calls::{Calls, ResponseStream};
-use super::listener_context::{ListenerContext, deadline};
+use super::listener_context::{ListenerContext, cutoff_of, deadline};
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ClusterService/GetCluster", context, get_cluster);
@@ -50,7 +50,8 @@ async fn get_health(
     context: ListenerContext,
     request: Request<v1::GetHealthRequest>,
 ) -> Result<Response<v1::GetHealthResponse>, Status> {
-    let health = context.service.monitoring().health(&caller_of(&request)?).await;
+    let health =
+        context.service.monitoring().health(&caller_of(&request)?, cutoff_of(&request)).await;
     context.respond(health.map(|it| (&it.to_report()).into()))
 }
 
@@ -58,10 +59,10 @@ async fn check_health(
     context: ListenerContext,
     request: Request<v1::CheckHealthRequest>,
 ) -> Result<Response<v1::CheckHealthResponse>, Status> {
-    let caller = caller_of(&request)?;
+    let (caller, cutoff) = (caller_of(&request)?, cutoff_of(&request));
     let checked = match request.into_inner().without_node_id {
-        0 => context.service.monitoring().health(&caller).await,
-        node => context.service.monitoring().health_without(&caller, node).await,
+        0 => context.service.monitoring().health(&caller, cutoff).await,
+        node => context.service.monitoring().health_without(&caller, node, cutoff).await,
     };
     context.respond(checked.map(|it| (&it.to_report()).into()))
 }

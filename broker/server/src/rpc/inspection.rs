@@ -6,7 +6,7 @@ use tonic::{Request, Response, Status};
 
 use super::caller_of;
 use super::calls::Calls;
-use super::listener_context::ListenerContext;
+use super::listener_context::{ListenerContext, cutoff_of};
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.HealthService/Survey", context, survey);
@@ -20,7 +20,9 @@ async fn survey(
     request: Request<v1::SurveyHealthRequest>,
 ) -> Result<Response<v1::HealthReport>, Status> {
     let (caller, is_complete) = (caller_of(&request)?, request.get_ref().includes_applications);
-    context.respond(context.service.inspection().survey_health(&caller, is_complete).await)
+    let report =
+        context.service.inspection().survey_health(&caller, is_complete, cutoff_of(&request));
+    context.respond(report.await)
 }
 
 async fn get_attention(

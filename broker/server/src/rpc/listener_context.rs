@@ -18,7 +18,7 @@ use crate::access::Principal;
 use crate::config::DEFAULT_LISTENER;
 use crate::error::BrokerError;
 use crate::net::wait_until_set;
-use crate::service::{CallError, NodeId, NodeView, Service};
+use crate::service::{CallError, Cutoff, NodeId, NodeView, Service};
 
 /// The listener name for admin socket clients that specify a target node in each call.
 pub(super) const FORWARDING_LISTENER: &str = "unix:";
@@ -164,6 +164,11 @@ pub(super) async fn expired(deadline: Option<Duration>) {
         Some(deadline) => tokio::time::sleep(deadline).await,
         None => std::future::pending().await,
     }
+}
+
+/// Returns when a health check must respond to meet the request's deadline.
+pub(super) fn cutoff_of<T>(request: &tonic::Request<T>) -> Cutoff {
+    Cutoff::within(deadline(request.metadata().as_ref()))
 }
 
 #[cfg(test)]

@@ -298,7 +298,7 @@ impl Servers {
             let (tasks, closing) = (self.service.tasks.clone(), self.closing.clone());
             async move {
                 if let Some(socket) = raft.serve_if_link(caller, socket).await {
-                    let socket = peers::with_http2_keepalive(Box::new(socket));
+                    let socket = peers::with_http2_keepalive(Box::new(socket), None);
                     serve::serve_one(limits, tasks, socket, handler, closing).await;
                 }
             }

@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures::FutureExt;
 use h2::server::Builder;
@@ -116,18 +117,24 @@ pub(super) async fn serve_one(
     }
 }
 
-/// Pings the client regularly, and completes once it has sent nothing until a ping's timeout.
+/// Pings the client regularly, and completes once it has sent nothing until a ping's timeout. It
+/// counts intervals, so that a pause of this node is not blamed on the client.
 async fn keep_alive(mut pings: PingPong, has_input: &AtomicBool) {
     loop {
         tokio::time::sleep(PING_INTERVAL).await;
         let mut pong = pin!(pings.ping(Ping::opaque()));
+        let mut silence = Duration::ZERO;
         loop {
             has_input.store(false, Ordering::Relaxed);
-            match tokio::time::timeout(PING_TIMEOUT, &mut pong).await {
+            match tokio::time::timeout(PING_INTERVAL, &mut pong).await {
                 Ok(Ok(_)) => break,
+                Ok(Err(_)) => return,
                 // On a slow link, the acknowledgement waits behind the client's data.
-                Err(_) if has_input.load(Ordering::Relaxed) => {}
-                Ok(Err(_)) | Err(_) => return,
+                Err(_) if has_input.load(Ordering::Relaxed) => silence = Duration::ZERO,
+                Err(_) => silence += PING_INTERVAL,
+            }
+            if silence >= PING_TIMEOUT {
+                return;
             }
         }
     }

@@ -23,6 +23,7 @@ pub(super) const PING_INTERVAL: Duration = Duration::from_secs(4);
 pub(super) const PING_TIMEOUT: Duration = Duration::from_secs(16);
 /// A client that has sent nothing for this long has ignored a ping.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time of a connection's last input: data, its end, or a reset. It is in each request's
 /// extensions, and reads no clock until it is started.
@@ -50,11 +51,14 @@ impl SilenceTimer {
         is_reported || self.silence() > SILENT_AFTER
     }
 
-    /// Completes once the client has sent nothing for `time`, and so has ignored a ping.
+    /// Completes once the client has sent nothing for `time`, and so has ignored a ping. It counts
+    /// intervals, so that a pause of this node is not blamed on the client.
     pub(super) async fn wait_for_silence(&self, time: Duration) {
         debug_assert!(time > PING_INTERVAL, "an idle client is silent between two pings");
-        while let Some(left) = time.checked_sub(self.silence()) {
-            tokio::time::sleep(left).await;
+        let mut silence = Duration::ZERO;
+        while silence < time {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            silence = self.silence().min(silence + CHECK_INTERVAL);
         }
     }
 
@@ -139,5 +143,29 @@ impl AsyncWrite for TimedSocket {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.socket).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::env::ManualClock;
+
+    #[tokio::test(start_paused = true)]
+    async fn pause_of_the_node_is_not_silence_of_the_client() {
+        let (clock, timer) = (Arc::<ManualClock>::default(), SilenceTimer::default());
+        timer.start(&(clock.clone() as Arc<dyn Clock>));
+        let mut silent = std::pin::pin!(timer.wait_for_silence(Duration::from_secs(10)));
+        let mut is_silent_after = async |seconds| {
+            *clock.0.lock() += Duration::from_secs(seconds);
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            silent.as_mut().now_or_never().is_some()
+        };
+        for seconds in [0, 60, 1, 1, 1, 1, 1, 1, 1, 1] {
+            assert!(!is_silent_after(seconds).await);
+        }
+        assert!(is_silent_after(1).await);
     }
 }

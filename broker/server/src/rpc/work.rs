@@ -150,7 +150,10 @@ impl Client {
                         Some(Request::Close(_)) => break session.release_on_end(),
                         Some(Request::Open(_)) => return Err(self.invalid("was sent twice")),
                         // Unknown messages from newer clients are ignored.
-                        None => Ok(()),
+                        None => {
+                            session.observe_subscriber(subscriber);
+                            Ok(())
+                        }
                     }
                 }
             };

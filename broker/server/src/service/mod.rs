@@ -162,8 +162,8 @@ pub(crate) use self::transactions::offsets::KafkaTransactionOffsets;
 use crate::budget::{Decompressor, ReadLimits};
 use crate::cluster::Node;
 pub(crate) use crate::cluster::{
-    Availability, DeadNode, Health, NodeId, NodeView, PartitionView, QueueSettings, ReassignError,
-    ReplicaSet, ReplicaStates, TopicView, cluster_config, topic_config,
+    Availability, Cutoff, DeadNode, Health, NodeId, NodeView, PartitionView, QueueSettings,
+    ReassignError, ReplicaSet, ReplicaStates, TopicView, cluster_config, topic_config,
 };
 use crate::config::Config;
 use crate::env::{Clock, Tasks};

@@ -26,6 +26,7 @@ use super::repair::corrupt;
 use super::tls::TestPki;
 use crate::certs::CertificateFiles;
 use crate::harness::*;
+use crate::pubsub;
 
 const RELAYED: &str = "the direct link to a peer is broken";
 const RESTORED: &str = "the direct link to a peer works again";
@@ -337,6 +338,59 @@ async fn health_reports_a_slow_network_until_it_is_repaired() {
         health.is_ok_and(|health| health.get_ref().healthy)
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_responds_within_the_timeout_of_a_client_although_a_node_is_slow() {
+    let mut network = Network::start(3, None).await;
+    network.create_topic(1, 3).await;
+    let client = highwater_client::Client::builder().servers(&*network.node(1).client_address);
+    let client = client.request_timeout(Duration::from_secs(5)).connect().await.unwrap();
+    network.faults[index_of(3)].send_modify(|faults| faults.delay = Duration::from_millis(1_500));
+    let admin = client.admin();
+    until("a report that names node 3", || async {
+        admin.survey_health(true).await.is_ok_and(|report| {
+            report.findings.iter().any(|it| it.resource == "node" && it.name == "3")
+        })
+    })
+    .await;
+    until("a verdict", || async { admin.check_health(Some(1)).await.is_ok_and(|it| !it.is_safe) })
+        .await;
+}
+
+async fn subscribe(network: &mut Network, through: u64) -> pubsub::Subscriber {
+    let mut stub = pubsub::stub(&network.node(through).client_address).await;
+    let mut open = pubsub::open("orders", "billing", "");
+    open.max_deliveries = 2;
+    pubsub::Subscriber::open(&mut stub, open).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_reports_a_subscription_that_waits_for_its_leader() {
+    let mut network = Network::start(3, None).await;
+    network.create_topic(1, 3).await;
+    let mut subscriber = subscribe(&mut network, 1).await;
+    network.faults[index_of(3)].send_modify(|faults| faults.delay = Duration::from_millis(300));
+    network.clients(3).publish("orders", 0, &[&"slow ".repeat(200_000)]).await;
+    network.reported(1, "forwarding_stalled", "from node 3").await;
+    network.repair();
+    assert_eq!(subscriber.receive(1).await[0].event.as_ref().unwrap().value().len(), 1_000_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frozen_node_of_a_subscription_makes_no_event_a_suspect() {
+    let mut network = Network::start(3, None).await;
+    network.create_topic(1, 3).await;
+    network.clients(3).publish("orders", 0, &["event"; 5]).await;
+    let mut first = subscribe(&mut network, 1).await;
+    first.receive(5).await;
+    let mut second = subscribe(&mut network, 3).await;
+    network.node(1).pause();
+    // A suspect with one delivery left would come alone, and the next only after its settlement.
+    let again = second.receive(5).await;
+    assert!(again.iter().all(|delivery| delivery.attempt == 2), "{again:?}");
+    let is_logged = || async { network.nodes[2].log_output().contains("has delivered nothing") };
+    until("a warning of the silent connection", is_logged).await;
 }
 
 /// Asks node 1 for a tunnel to `peer`, and starts HTTP/2 in it.

@@ -152,7 +152,7 @@ impl Outage {
                 .remedy([start_empty, Step::Run(&add_node)].into_iter().chain(recover)),
             None => restart(finding)
                 .advise(format!(
-                    "Restart it; if it is lost for good, add a node and run 'broker-cli {remove_node}'{then_recover}."
+                    "Restart it, or check its load and network; if it is lost for good, add a node and run 'broker-cli {remove_node}'{then_recover}."
                 ))
                 .remedy([Step::AddNode(id), Step::Run(&remove_node)].into_iter().chain(recover)),
         }
@@ -202,8 +202,9 @@ mod tests {
         assert_eq!(
             line(&outage, 0),
             "node 3 (node3:7421) is unreachable since 1970-01-01T00:01:00Z (3 min). Publishing and \
-             consuming still work on all partitions, 1 of them with fewer replicas. Restart it; \
-             if it is lost for good, add a node and run 'broker-cli cluster remove-node 3'."
+             consuming still work on all partitions, 1 of them with fewer replicas. Restart it, or \
+             check its load and network; if it is lost for good, add a node and run \
+             'broker-cli cluster remove-node 3'."
         );
         outage.count("clicks", &partition(0, &[3], &[]), true);
         outage.count("clicks", &partition(0, &[3], &[]), true);

@@ -16,11 +16,11 @@ use highwater_wire::v1::{self, RemedyAction};
 use super::own::stalled_disk;
 use crate::cluster::NodeId;
 use crate::cluster::node::Node;
-use crate::cluster::peers::statuses::Connectivity;
-use crate::findings::{Finding, Kind, Severity, Step, THIS_NODE};
+use crate::cluster::peers::statuses::{Connectivity, is_most};
+use crate::findings::{Finding, Kind, Severity, Step, THIS_NODE, format_list};
 
 /// How long a node has to respond to a health check.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a node that is not expected to respond.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A new leader samples its commit index after one tick, and publishes its followers' progress
@@ -89,12 +89,27 @@ impl NodeReports {
         let own = self.own;
         let is_explained =
             |node: &NodeId| self.is_severed(own, *node) || self.stalled.contains(node);
-        let unexplained =
-            self.unresponsive.iter().filter(|node| !is_explained(node)).map(|&node| {
+        let late = Vec::from_iter(self.unresponsive.iter().copied().filter(|it| !is_explained(it)));
+        // A missing response does not show which end is slow, unless most are missing.
+        let finding = |suspect, cause: String, others: &[NodeId]| {
+            let ends = [suspect].into_iter().chain(others.iter().copied());
+            let finding = Kind::NodeUnresponsive.of_node(suspect, cause);
+            finding.advise("check their load and network").remedy(ends.map(Step::RepairNetwork))
+        };
+        let mut findings = self.connectivity.findings();
+        if is_most(late.len(), self.connectivity.running.len()) {
+            let nodes = format_list(&late);
+            let cause = format!(
+                "node {own} got no response in time from nodes {nodes}, so it is probably slow itself"
+            );
+            findings.push(finding(own, cause, &late));
+        } else {
+            findings.extend(late.iter().map(|&node| {
                 let cause = format!("node {node} is running, but did not respond to node {own}");
-                Kind::NodeUnresponsive.of_node(node, cause).remedy([Step::RepairNetwork(node)])
-            });
-        self.connectivity.findings().into_iter().chain(unexplained).collect()
+                finding(node, cause, &[own])
+            }));
+        }
+        findings
     }
 
     /// Returns the nodes' own findings, each with its node as the subject.
@@ -118,7 +133,7 @@ impl NodeReports {
 #[doc(hidden)]
 pub struct Silence {
     pub duration: Duration,
-    /// Whether none has arrived since this node started, or resumed from a pause.
+    /// Whether none has arrived since this node started, resumed from a pause, or learned of it.
     pub(crate) is_since_start: bool,
 }
 
@@ -129,7 +144,8 @@ impl Node {
         let listened = self.inner.deps.clock.monotonic().saturating_sub(peers.listening_since());
         // A peer may have been running at any time during a pause of this process.
         let silence = peers.silence(node).filter(|it| *it <= listened);
-        Silence { duration: silence.unwrap_or(listened), is_since_start: silence.is_none() }
+        let duration = silence.unwrap_or_else(|| listened.min(peers.awaited_for(node)));
+        Silence { duration, is_since_start: silence.is_none() }
     }
 
     #[doc(hidden)]
@@ -181,6 +197,11 @@ impl Node {
         });
         let responses = join_all(requests).await;
         let elapsed = clock.monotonic().saturating_sub(started_at);
+        // A node that has fallen silent meanwhile is dead only if the others miss it too.
+        let are_statuses_outdated = elapsed >= RESPONSE_TIMEOUT;
+        if are_statuses_outdated {
+            statuses = self.node_statuses();
+        }
         let (mut reports, mut silent) = (NodeReports { own, ..NodeReports::default() }, Vec::new());
         for (node, response) in responses {
             match response {
@@ -198,6 +219,7 @@ impl Node {
                     }
                     // A node without metadata knows no members, so it lists none as silent.
                     match response.status.filter(|_| response.metadata_index > 0) {
+                        Some(_) if are_statuses_outdated => None,
                         Some(status) => statuses.by_node.insert(node, Arc::new(status)),
                         None => statuses.by_node.remove(&node),
                     };
@@ -289,5 +311,22 @@ impl Node {
         } else {
             calls.get_members(address, request).await.ok()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_that_misses_most_responses_suspects_itself() {
+        let suspects = |unresponsive: &[NodeId]| {
+            let connectivity = Connectivity { running: vec![1, 2, 3], ..Connectivity::default() };
+            let unresponsive = unresponsive.to_vec();
+            let reports = NodeReports { own: 3, unresponsive, connectivity, ..Default::default() };
+            Vec::from_iter(reports.network_findings().into_iter().map(|it| it.message.name))
+        };
+        assert_eq!(suspects(&[1]), ["1"]);
+        assert_eq!(suspects(&[1, 2]), ["3"]);
     }
 }

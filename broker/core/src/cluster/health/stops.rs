@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use highwater_wire::internal::{GroupMember, GroupMembers};
 use highwater_wire::v1;
 
-use super::reports::NodeReports;
+use super::Cutoff;
+use super::reports::{NodeReports, RESPONSE_TIMEOUT};
 use crate::cluster::membership::majority::{is_lost_or_superseded, quorum_shortfall};
 use crate::cluster::node::Node;
 use crate::cluster::placement::ClusterState;
@@ -70,7 +71,9 @@ impl Node {
     /// Describes the Raft groups that would lack a quorum without `node`. Empty if the node can be
     /// stopped safely.
     pub async fn shutdown_blockers(&self, node: NodeId) -> Vec<String> {
-        let blockers = self.stop_blockers(&[node], &format!("node {node}"), str::to_owned).await;
+        let subject = format!("node {node}");
+        let blockers =
+            self.stop_blockers(&[node], &subject, str::to_owned, Cutoff::default()).await;
         blockers.iter().map(v1::HealthFinding::text).collect()
     }
 
@@ -88,6 +91,7 @@ impl Node {
         nodes: &[NodeId],
         subject: &str,
         name: impl Fn(&str) -> String,
+        cutoff: Cutoff,
     ) -> Vec<v1::HealthFinding> {
         let metadata = self.metadata();
         // A node may also relay between the replicas of a group that it has no part in.
@@ -99,10 +103,13 @@ impl Node {
         let groups: BTreeSet<GroupId> = affected.chain([METADATA_GROUP]).collect();
         let (mut blocked, reports) = self.shortfalls(groups.into_iter().collect(), nodes).await;
         if !blocked.is_empty() {
-            // While the cluster balances itself, some group is always changing its leader.
-            tokio::time::sleep(self.leader_settling_time()).await;
-            let groups = blocked.into_iter().map(|(group, _)| group).collect();
-            (blocked, _) = self.shortfalls(groups, nodes).await;
+            let groups = blocked.iter().map(|(group, _)| *group).collect();
+            let recheck = async {
+                // While the cluster balances itself, some group is always changing its leader.
+                tokio::time::sleep(self.leader_settling_time()).await;
+                self.shortfalls(groups, nodes).await.0
+            };
+            blocked = cutoff.limit(recheck).await.unwrap_or(blocked);
         }
         let describe = |(group, shortfall): &(GroupId, Option<String>)| {
             let group = metadata.topics.locate(*group).map_or_else(
@@ -111,7 +118,8 @@ impl Node {
             );
             match shortfall {
                 Some(why) => format!("{group} needs {subject}: {why}"),
-                None => format!("{group} has no leader"),
+                None if reports.unresponsive.is_empty() => format!("{group} has no leader"),
+                None => format!("{group} has no leader that responds in time"),
             }
         };
         let listed = blocked.iter().take(BLOCKERS_LISTED_MAX).map(describe);
@@ -140,7 +148,7 @@ impl Node {
         groups: Vec<GroupId>,
         nodes: &[NodeId],
     ) -> (Vec<(GroupId, Option<String>)>, NodeReports) {
-        let members = self.fetch_member_reports(groups.clone());
+        let members = self.fetch_member_reports(groups.clone(), RESPONSE_TIMEOUT);
         let (members, reports) = futures::join!(members, self.request_node_reports(nodes));
         let state = self.cluster_state();
         let check = |group: GroupId| match members.groups.get(&group) {

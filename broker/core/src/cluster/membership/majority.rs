@@ -255,28 +255,32 @@ impl Node {
     }
 
     /// Fetches the members of `groups` from every live node that leads any of them.
-    pub(crate) async fn fetch_member_reports(&self, groups: Vec<GroupId>) -> MemberReports {
+    pub(crate) async fn fetch_member_reports(
+        &self,
+        groups: Vec<GroupId>,
+        timeout: Duration,
+    ) -> MemberReports {
         let view = self.shared_view();
         let request = &GetMembersRequest { group_ids: groups, ..Default::default() };
         let others = view.nodes.values().filter(|node| node.id != self.id());
         let requests = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
             let address = &node.internal_address;
-            let response = if self.inner.peers.level(node.id) < feature_level::GET_MEMBERS {
-                self.members_from_in_sync(request.group_ids.clone(), address).await
-            } else {
-                let response = self.inner.deps.calls.get_members(address, request.clone()).await;
-                response.map(|response| response.groups)
+            let response = async {
+                if self.inner.peers.level(node.id) < feature_level::GET_MEMBERS {
+                    return self.members_from_in_sync(request.group_ids.clone(), address).await;
+                }
+                Ok(self.inner.deps.calls.get_members(address, request.clone()).await?.groups)
             };
-            (node.id, response)
+            (node.id, tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok))
         });
         let (own, responses) = futures::join!(self.led_group_members(request), join_all(requests));
         let mut reports = MemberReports { groups: HashMap::new(), unresponsive: Vec::new() };
-        for (node, response) in responses.into_iter().chain([(self.id(), Ok(own.groups))]) {
+        for (node, response) in responses.into_iter().chain([(self.id(), Some(own.groups))]) {
             match response {
-                Ok(led) => {
+                Some(led) => {
                     reports.groups.extend(led.into_iter().map(|group| (group.group_id, group)))
                 }
-                Err(_) => reports.unresponsive.push(node),
+                None => reports.unresponsive.push(node),
             }
         }
         reports

@@ -121,6 +121,12 @@ impl Connectivity {
     }
 }
 
+/// Whether so many faulty `links` of one of the `running` nodes point to that node. A single link
+/// does not show which of its ends is at fault.
+pub(crate) fn is_most(links: usize, running: usize) -> bool {
+    links > 1 && 2 * links >= running
+}
+
 /// Finds the nodes with broken links to most others. It sets the worst one aside first, so that a
 /// node is not blamed for its links to nodes that are cut off themselves.
 fn find_cut_off(mut running: usize, mut links: Vec<Link>) -> Vec<NodeId> {
@@ -131,9 +137,7 @@ fn find_cut_off(mut running: usize, mut links: Vec<Link>) -> Vec<NodeId> {
             *counts.entry(node).or_default() += 1;
         }
         let worst = counts.into_iter().max_by_key(|(_, count)| *count);
-        // A single link does not show which of its ends is at fault.
-        let Some((node, _)) = worst.filter(|(_, count)| *count > 1 && 2 * count > running - 1)
-        else {
+        let Some((node, _)) = worst.filter(|(_, count)| is_most(*count, running)) else {
             cut_off.sort_unstable();
             return cut_off;
         };
@@ -273,10 +277,13 @@ impl NodeStatuses {
         silence_in(self.by_node.get(&listener)?, node)
     }
 
-    /// Returns the shorter silence that the ends of a link report. The longer one may include the
-    /// time for which the other end was down.
+    /// Returns for how long a link has been silent while both its ends were running.
     fn silence_ms_of(&self, (a, b): Link) -> Option<u64> {
-        self.silence(a, b).into_iter().chain(self.silence(b, a)).map(|peer| peer.silent_ms).min()
+        let silences = self.silence(a, b).into_iter().chain(self.silence(b, a));
+        // The longer silence may include the time for which the other end was down.
+        let silent_ms = silences.map(|peer| peer.silent_ms).min()?;
+        let uptimes = [a, b].into_iter().filter_map(|end| self.by_node.get(&end)?.uptime_ms);
+        Some(uptimes.fold(silent_ms, u64::min))
     }
 
     /// Returns the nodes whose disks have stalled.
@@ -445,6 +452,10 @@ mod tests {
         let mut statuses = network.statuses_at(1);
         let silent = vec![SilentPeer { node_id: 2, silent_ms: 100, is_since_start: true }];
         statuses.by_node.insert(3, Arc::new(NodeStatus { silent, ..NodeStatus::default() }));
+        assert_eq!(statuses.connectivity(&network.members).texts(), [""; 0]);
+        // It may receive from a node before that node receives from it.
+        let status = NodeStatus { uptime_ms: Some(100), ..NodeStatus::default() };
+        statuses.by_node.insert(3, Arc::new(status));
         assert_eq!(statuses.connectivity(&network.members).texts(), [""; 0]);
     }
 

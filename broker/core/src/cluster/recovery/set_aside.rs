@@ -14,7 +14,7 @@ use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
 use crate::cluster::view::TopicView;
 use crate::cluster::{METADATA_GROUP, NodeId};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, data_dir_advice};
 use crate::replica::RetiredCopy;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,10 +35,10 @@ impl SetAsideCopies<'_> {
         for (node, response) in nodes.iter().zip(join_all(calls).await) {
             match response {
                 Ok(response) => listed.copies.extend(response.copies),
-                Err(error) => {
-                    tracing::info!(node, %error, "cannot list a node's set-aside copies");
-                    listed.silent_node_ids.push(*node);
+                Err(BrokerError::NotReady { why } | BrokerError::Internal(why)) => {
+                    listed.node_errors.insert(*node, why);
                 }
+                Err(error) => _ = listed.node_errors.insert(*node, error.to_string()),
             }
         }
         listed
@@ -61,7 +61,7 @@ impl SetAsideCopies<'_> {
 
     async fn delete_here(self, directories: Vec<String>) -> Result<u32, BrokerError> {
         let (node, engine) = (self.0, self.0.engine().clone());
-        let failed = |error: StorageError| BrokerError::Internal(error.to_string());
+        let failed = |error| storage_failure(node, &error);
         let mut copies =
             node.run_blocking(move || engine.set_aside_directories()).await.map_err(failed)?;
         // The client's text never becomes a path.
@@ -109,6 +109,11 @@ impl SetAsideCopies<'_> {
             Ok(Err(PeerError::Refused { reason, message, .. })) if reason == "INVALID_ARGUMENT" => {
                 Err(invalid(&format!("node {node}"), message))
             }
+            // A retry would not help.
+            Ok(Err(PeerError::Refused { reason, message, .. })) if reason == "INTERNAL" => {
+                let why = message.strip_prefix(&BrokerError::Internal(String::new()).to_string());
+                Err(BrokerError::Internal(why.unwrap_or(&message).to_owned()))
+            }
             Ok(response) => response.map_err(|error| unavailable(format!("has failed: {error}"))),
             Err(_) => Err(unavailable("did not respond".into())),
         }
@@ -137,7 +142,7 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
             || (metadata.id_floor > 0
                 && matches!(node.has_abandoned_replica(&metadata, group), Ok(true)))
     };
-    let failed = |error: StorageError| BrokerError::Internal(error.to_string());
+    let failed = |error| storage_failure(node, &error);
     let mut copies = engine.retired_directories(is_retired).map_err(failed)?;
     copies.retain(|(group, _)| *group != METADATA_GROUP);
     let mut response = InspectSetAsideResponse::default();
@@ -171,6 +176,11 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
         Some(Request::Delete(_)) | None => return Err(invalid("request", "is required".into())),
     }
     Ok(response)
+}
+
+fn storage_failure(node: &Node, error: &StorageError) -> BrokerError {
+    let (id, advice) = (node.id(), data_dir_advice(error));
+    BrokerError::Internal(format!("node {id} cannot access its copies: {error}{advice}"))
 }
 
 fn invalid(field: &str, why: String) -> BrokerError {
@@ -207,7 +217,7 @@ fn describe(
         return None;
     }
     if let Err(error) = copy.and_then(|copy| add_offsets(node, metadata, &copy, &mut described)) {
-        described.error = error.to_string();
+        described.error = format!("{error}{}", data_dir_advice(&error));
     }
     Some(described)
 }

@@ -46,7 +46,9 @@ impl Engine {
     /// Measures the copies that are not among the `known` ones, since a copy never changes. Those of
     /// the metadata are small, and have no events. Blocks.
     pub(crate) fn measure_set_aside(&self, known: &SetAsideSizes) -> SetAsideSizes {
-        let copies = self.set_aside_directories().into_iter().flatten();
+        let Ok(copies) = self.set_aside_directories().map(Vec::into_iter) else {
+            return SetAsideSizes([(SET_ASIDE.to_owned(), None)].into());
+        };
         let sizes = copies.filter(|(group, _)| *group != METADATA_GROUP).map(|(_, directory)| {
             let measure = || size_of_tree(&**self.disk(), &self.inner.config.dir.join(&directory));
             let bytes = known.0.get(&directory).copied().flatten().or_else(measure);

@@ -22,7 +22,7 @@ impl Queue {
     pub(in crate::queues) fn disconnect(&mut self, worker: &Worker, how: Disconnect) {
         // The worker may have moved locks to a new stream before the old one is seen to be broken.
         let has_moved = |holder: &Worker| {
-            matches!(how, Disconnect::Broken | Disconnect::Silent)
+            matches!(how, Disconnect::Broken | Disconnect::Outage | Disconnect::Silent)
                 && holder.stream_id != worker.stream_id
         };
         let held = self
@@ -44,8 +44,10 @@ impl Queue {
                         self.set_durability(offset, Durability::Stored);
                     }
                 }
-                Disconnect::Broken => {
-                    let orphan = self.new_orphan(Cause::Break);
+                Disconnect::Broken | Disconnect::Outage => {
+                    let is_outage = how == Disconnect::Outage;
+                    let orphan =
+                        self.new_orphan(if is_outage { Cause::Outage } else { Cause::Break });
                     self.next_orphan.get_or_insert(orphan.until);
                     self.locks.entry(offset).and_modify(|it| _ = it.orphan.get_or_insert(orphan));
                 }

@@ -113,6 +113,8 @@ pub enum Disconnect {
     /// Its stream broke. Its locks last for the grace period, unless it extends them. It then counts
     /// as lost, unless the streams of other workers broke at the same time.
     Broken,
+    /// Its stream broke in the same way, but between two nodes, so none of its messages is the cause.
+    Outage,
     /// It stopped responding, and may still be working. Its locks last until they expire, and are
     /// stored, because it could not report them to a new leader.
     Silent,

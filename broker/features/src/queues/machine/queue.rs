@@ -71,7 +71,7 @@ pub(super) struct Orphan {
 pub(super) enum Cause {
     /// Its stream broke, perhaps because a message crashed it.
     Break,
-    /// Its stream broke together with another worker's.
+    /// Its stream broke together with another worker's, or between two nodes.
     Outage,
     /// Its stream led to the previous leader.
     HandOff,

@@ -270,7 +270,7 @@ impl Queue {
             Failure::LockExpired { .. } => (crash_delay, "the lock expired"),
             Failure::Abandoned { reason } => (crash_delay, reason),
             Failure::WorkerLost => (crash_delay, "the worker disconnected"),
-            Failure::Outage => (Duration::ZERO, "several workers disconnected at once"),
+            Failure::Outage => (Duration::ZERO, "an outage disconnected its worker"),
         };
         let (state, delay) = match settings.on_failure {
             _ if !is_exhausted => (FailedMessageState::Delayed, delay),

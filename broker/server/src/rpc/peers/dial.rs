@@ -133,10 +133,10 @@ impl Dialer {
             let (dialer, to, nodes) = (dialer.clone(), to.clone(), nodes_at(&to));
             // This error type lets callers recognize that nothing was sent.
             let not_sent = |error: io::Error| ConnectError(error.into());
-            let open = async move { dialer.open_guarded(&to, &nodes).await };
-            open.map(move |opened| {
-                opened.map(with_http2_keepalive).map(TokioIo::new).map_err(not_sent)
-            })
+            async move {
+                let wire = dialer.open_guarded(&to, &nodes).await.map_err(not_sent)?;
+                Ok(TokioIo::new(with_http2_keepalive(wire, Some(to))))
+            }
             .boxed()
         };
         tower::service_fn(Box::new(connect))

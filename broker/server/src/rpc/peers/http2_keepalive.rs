@@ -23,15 +23,28 @@ pub(super) const PING_INTERVAL: Duration = keepalive::INTERVAL.saturating_mul(2)
 /// An empty frame of an unassigned type, which every receiver must discard (RFC 9113, section 5.5).
 const KEEPALIVE_FRAME: &[u8] = &[0, 0, 0, 0xf0, 0, 0, 0, 0, 0];
 
-/// Returns a connection that fails with `TimedOut` once the peer is silent.
-pub(in crate::rpc) fn with_http2_keepalive(wire: Box<dyn Wire>) -> Box<dyn Wire> {
+/// Returns a connection that fails with `TimedOut` once the peer is silent. It logs that if this node
+/// has `dialed` the peer's address.
+pub(in crate::rpc) fn with_http2_keepalive(
+    wire: Box<dyn Wire>,
+    dialed: Option<String>,
+) -> Box<dyn Wire> {
     let (read_ahead, unwritten, has_output, is_between_frames) = Default::default();
     let keepalive = Keepalive::new();
-    Box::new(KeptAlive { wire, keepalive, read_ahead, unwritten, has_output, is_between_frames })
+    Box::new(KeptAlive {
+        wire,
+        dialed,
+        keepalive,
+        read_ahead,
+        unwritten,
+        has_output,
+        is_between_frames,
+    })
 }
 
 struct KeptAlive {
     wire: Box<dyn Wire>,
+    dialed: Option<String>,
     keepalive: Keepalive,
     /// Input that h2 has not read yet.
     read_ahead: BytesMut,
@@ -47,7 +60,10 @@ impl KeptAlive {
     /// Handles the intervals that have ended. Returns whether there were any.
     fn end_intervals(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
         let mut has_ended = false;
-        while let Poll::Ready(had_input) = self.keepalive.poll_interval(context)? {
+        while let Poll::Ready(had_input) = self.keepalive.poll_interval(context) {
+            let had_input = had_input.inspect_err(|_| {
+                self.dialed.take().inspect(|address| keepalive::warn_of_silence(address));
+            })?;
             let had_output = std::mem::take(&mut self.has_output);
             if had_input && !had_output && self.is_between_frames && self.unwritten.is_empty() {
                 // h2 flushes whenever it runs out of input, which sends the frame.

@@ -15,6 +15,14 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 const SILENT_INTERVALS_MAX: u32 = 6;
 pub(super) const SILENCE_MAX: Duration = INTERVAL.saturating_mul(SILENT_INTERVALS_MAX);
 
+/// Logs that a connection which this node has opened has failed for its silence.
+pub(super) fn warn_of_silence(address: &str) {
+    tracing::warn!(
+        address,
+        "a connection to a peer has delivered nothing for {SILENCE_MAX:?}; replacing it"
+    );
+}
+
 pub(super) struct Keepalive {
     interval: Interval,
     /// The intervals that have ended since the last input.

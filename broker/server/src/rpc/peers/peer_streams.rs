@@ -28,6 +28,7 @@ use tonic::{Status, Streaming};
 use super::batches::{by_stream, split};
 use super::dial::Dialer;
 use super::failures::format_with_causes;
+use super::keepalive::warn_of_silence;
 use super::link::{HELLO_TIMEOUT, Link, PendingResponse};
 use super::probe::{PeerReport, ProbeError};
 use super::queue::Queue;
@@ -325,7 +326,14 @@ impl Connection {
             let _in_use = in_use;
             task.await?
         };
-        let run = run.map_err(|error: io::Error| error.to_string()).boxed();
+        let address = self.address.clone();
+        let run = run.map_err(move |error: io::Error| {
+            if error.kind() == io::ErrorKind::TimedOut {
+                warn_of_silence(&address);
+            }
+            error.to_string()
+        });
+        let run = run.boxed();
         Ok(Some(OpenedStream { sender, hello, run }))
     }
 

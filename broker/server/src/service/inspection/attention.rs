@@ -22,7 +22,7 @@ use super::{InspectionService, in_time};
 use crate::access::rights::Operation;
 use crate::access::{Access, Principal, Resource, Right};
 use crate::cluster::topic_config::SubjectStrategy;
-use crate::cluster::{Health, NodeId};
+use crate::cluster::{Cutoff, Health, NodeId};
 use crate::error::BrokerError;
 use crate::findings::{Count, Finding, Kind, sort};
 use crate::service::monitoring::statistics::cached::Cached;
@@ -109,13 +109,20 @@ impl InspectionService {
         self: &Arc<Self>,
         principal: &Principal,
         includes_applications: bool,
+        cutoff: Cutoff,
     ) -> Result<v1::HealthReport, BrokerError> {
         self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
-        let health = self.monitoring.health(principal).boxed();
+        let health = self.monitoring.health(principal, cutoff).boxed();
         if !includes_applications {
             return Ok(health.await?.to_report());
         }
-        let (health, applications) = futures::join!(health, self.applications(principal));
+        // A slow report finishes in its own task, so that the next request may find it cached.
+        let (service, caller) = (Arc::clone(self), principal.clone());
+        let applications = self.tasks.spawn(async move { service.applications(&caller).await });
+        let (health, applications) = futures::join!(health, cutoff.limit(applications));
+        let applications = applications.and_then(Result::ok).unwrap_or_else(|| {
+            Arc::new(Applications::of(vec![Finding::unchecked(Resource::Cluster, "applications")]))
+        });
         Ok(applications.added_to(health?.to_report()))
     }
 

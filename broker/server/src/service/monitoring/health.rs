@@ -3,12 +3,15 @@
 use std::io;
 use std::time::Duration;
 
+use futures::FutureExt;
 use highwater_wire::v1;
 use tokio::net::TcpStream;
 
 use super::MonitoringService;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{Health, Minority, NodeId, Observations, PartitionNames, SharedView, Survey};
+use crate::cluster::{
+    Cutoff, Health, Minority, NodeId, Observations, PartitionNames, SharedView, Survey,
+};
 use crate::config::{is_loopback, split_address};
 use crate::error::BrokerError;
 use crate::findings::{Finding, Kind, Step};
@@ -56,29 +59,37 @@ async fn refuses_connections(address: String) -> bool {
 impl MonitoringService {
     /// The health of the whole cluster. Topics that `principal` may not see count like all others,
     /// but are not named.
-    pub(crate) async fn health(&self, principal: &Principal) -> Result<Health, BrokerError> {
+    pub(crate) async fn health(
+        &self,
+        principal: &Principal,
+        cutoff: Cutoff,
+    ) -> Result<Health, BrokerError> {
         self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
-        let examination = self.examine_until_sure().await;
+        let examination = self.examine_until_sure(cutoff).await;
         Ok(self.report_health(principal, &examination))
     }
 
     /// Examines the cluster, and once more if there is a problem.
-    pub(super) async fn examine_until_sure(&self) -> Examination {
-        let first = self.examine(None).await;
+    pub(super) async fn examine_until_sure(&self, cutoff: Cutoff) -> Examination {
+        let first = self.examine(None, cutoff).await;
         let suspects = first.survey.as_ref().map(Survey::suspects).unwrap_or_default();
-        let mut found = if first.survey.as_ref().is_none_or(Survey::has_node_problems) {
-            tokio::time::sleep(RECHECK_DELAY).await;
-            self.examine(None).await
-        } else if !suspects.is_empty() {
-            // While the cluster balances itself, some partition is always changing its leader or
-            // its members. Only one that is unhealthy both times has a problem.
-            tokio::time::sleep(self.node.leader_settling_time().max(RECHECK_DELAY)).await;
-            self.examine(Some(&suspects)).await
-        } else {
-            first
+        let recheck = async {
+            if first.survey.as_ref().is_none_or(Survey::has_node_problems) {
+                tokio::time::sleep(RECHECK_DELAY).await;
+                Some(self.examine(None, cutoff).await)
+            } else if !suspects.is_empty() {
+                // While the cluster balances itself, some partition is always changing its leader
+                // or its members. Only one that is unhealthy both times has a problem.
+                tokio::time::sleep(self.node.leader_settling_time().max(RECHECK_DELAY)).await;
+                Some(self.examine(Some(&suspects), cutoff).await)
+            } else {
+                None
+            }
         };
+        let second = cutoff.limit(recheck.boxed()).await.flatten();
+        let mut found = second.unwrap_or(first);
         if let Some(survey) = found.survey.as_mut().filter(|survey| survey.is_complete) {
-            survey.obstacles = self.balance_obstacles().await.unwrap_or_else(|why| {
+            survey.obstacles = self.balance_obstacles(cutoff).await.unwrap_or_else(|why| {
                 let cause = format!("repairs, racks and balance could not be checked: {why}");
                 vec![Kind::BalanceUnchecked.of_cluster(cause)]
             });
@@ -86,24 +97,24 @@ impl MonitoringService {
         found
     }
 
-    async fn balance_obstacles(&self) -> Result<Vec<Finding>, String> {
+    async fn balance_obstacles(&self, cutoff: Cutoff) -> Result<Vec<Finding>, String> {
         // A slow report finishes in its own task, and the node keeps it for the next check.
         let node = self.node.clone();
         let report = self.tasks.spawn(async move { node.balance_report().await });
-        match tokio::time::timeout(BALANCE_TIMEOUT, report).await {
-            Ok(Ok(Ok(report))) => Ok(report.obstacles.clone()),
-            Ok(Ok(Err(error))) => Err(error.to_string()),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_elapsed) => Err("the report is not ready yet".to_owned()),
+        match cutoff.limit(tokio::time::timeout(BALANCE_TIMEOUT, report)).await {
+            Some(Ok(Ok(Ok(report)))) => Ok(report.obstacles.clone()),
+            Some(Ok(Ok(Err(error)))) => Err(error.to_string()),
+            Some(Ok(Err(error))) => Err(error.to_string()),
+            Some(Err(_)) | None => Err("the report is not ready yet".to_owned()),
         }
     }
 
-    async fn examine(&self, suspects: Option<&PartitionNames<'_>>) -> Examination {
+    async fn examine(&self, suspects: Option<&PartitionNames<'_>>, cutoff: Cutoff) -> Examination {
         let live_nodes = self.cluster.live_nodes();
         if self.node.shared_view().cluster_id.is_empty() {
             return Examination { live_nodes, ..Examination::default() };
         }
-        let metadata_group = self.node.check_metadata_group().await;
+        let metadata_group = cutoff.limit_metadata(self.node.check_metadata_group()).await;
         let view = self.node.shared_view();
         let (nodes, probes, quarantined_metadata, partitions, transactions) = futures::join!(
             self.node.node_reports(),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::MonitoringService;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{Health, NodeId};
+use crate::cluster::{Cutoff, Health, NodeId};
 use crate::error::BrokerError;
 use crate::findings::Kind;
 
@@ -14,6 +14,7 @@ impl MonitoringService {
         &self,
         principal: &Principal,
         node: NodeId,
+        cutoff: Cutoff,
     ) -> Result<Health, BrokerError> {
         self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         let view = self.node.shared_member_view()?;
@@ -26,13 +27,14 @@ impl MonitoringService {
                 }),
             });
         }
-        Ok(self.check_shutdown(principal, &[node], &format!("node {node}")).await)
+        Ok(self.check_shutdown(principal, &[node], &format!("node {node}"), cutoff).await)
     }
 
     pub(crate) async fn health_without_rack(
         &self,
         principal: &Principal,
         rack: &str,
+        cutoff: Cutoff,
     ) -> Result<Health, BrokerError> {
         self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         let view = self.node.shared_member_view()?;
@@ -51,7 +53,7 @@ impl MonitoringService {
             });
         }
         let subject = format!("rack {}", quoted(rack));
-        let mut health = self.check_shutdown(principal, &nodes, &subject).await;
+        let mut health = self.check_shutdown(principal, &nodes, &subject, cutoff).await;
         // A node without a rack, or with a mistyped one, may stop with it.
         health.extend(self.node.rack_notices());
         Ok(health)
@@ -63,15 +65,16 @@ impl MonitoringService {
         principal: &Principal,
         nodes: &[NodeId],
         subject: &str,
+        cutoff: Cutoff,
     ) -> Health {
         let mut health = Health::default();
-        if let Err(why) = self.node.catch_up_with_metadata().await {
+        if let Err(why) = cutoff.limit_metadata(self.node.catch_up_with_metadata()).await {
             let cause = format!("the metadata group has no responding leader ({why})");
             health.push(Kind::MetadataLeaderless.of_cluster(cause));
             return health;
         }
         let name = |topic: &str| self.authorizer.reported_name(principal, topic);
-        health.extend(self.node.stop_blockers(nodes, subject, name).await);
+        health.extend(self.node.stop_blockers(nodes, subject, name, cutoff).await);
         health
     }
 }

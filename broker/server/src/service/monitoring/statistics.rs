@@ -34,7 +34,7 @@ pub(crate) use self::visible::{Statistics, TopicOrder};
 use super::MonitoringService;
 use super::health::Examination;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::Health;
+use crate::cluster::{Cutoff, Health};
 use crate::error::BrokerError;
 use crate::net::{ClientIdentity, ClientListing, ConnectedClients};
 use crate::service::partitions::backlog::PartitionOffset;
@@ -109,7 +109,7 @@ impl MonitoringService {
         let examine = move || {
             async move {
                 let partitions = service.node.shared_view().topics.partition_count();
-                (service.examine_until_sure().await, partitions)
+                (service.examine_until_sure(Cutoff::default()).await, partitions)
             }
             .boxed()
         };

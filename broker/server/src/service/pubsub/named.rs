@@ -5,6 +5,7 @@
 
 mod machine;
 mod receipts;
+mod running_time;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -14,8 +15,8 @@ use std::time::Duration;
 use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use highwater_wire::internal::LinkRequest;
 use highwater_wire::internal::link_request::Message as Request;
+use highwater_wire::internal::{LinkRequest, SubscriberState};
 use highwater_wire::pubsub::v1::{Open, Outcome, Settlement, SubscribeResponse};
 use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1;
@@ -25,6 +26,7 @@ use tokio_stream::StreamMap;
 
 pub(crate) use self::machine::Ending;
 use self::machine::{Machine, Output, Pulled, QueueTraits};
+use self::running_time::RunningTime;
 use super::definition::applied_settings;
 use super::{PubSubService, events};
 use crate::access::Principal;
@@ -54,11 +56,9 @@ const UNACKED_MAX_TO_DEFER: u32 = 1_000;
 /// for the locks of a link that broke.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
-/// A link is dropped after this much silence. A leader sends a heartbeat after one idle second.
+/// The link to a node that is down or leads nothing is dropped after this much silence. A leader
+/// sends a heartbeat after one idle second.
 const LINK_SILENCE_MAX: Duration = Duration::from_secs(5);
-/// The limit while its node is known to be up. New links would only add to that node's load, and
-/// would restart the transfer of a large event on a slow network.
-const LIVE_LINK_SILENCE_MAX: Duration = Duration::from_secs(60);
 /// How long a stream that has ended waits for the leaders to close its links.
 const CLOSE_WAIT_MAX: Duration = Duration::from_millis(400);
 
@@ -95,6 +95,7 @@ pub(crate) struct NamedStream {
     work_open: v1::WorkOpen,
     opener: Arc<dyn WorkLinks>,
     machine: Machine,
+    time: RunningTime,
     /// These two have the same keys.
     links: BTreeMap<NodeId, Link>,
     responses: StreamMap<NodeId, LinkResponses>,
@@ -155,8 +156,10 @@ impl PubSubService {
             queue_id: queue.id,
             worker_id: random_seed().max(1),
         };
-        let now = self.clock.monotonic();
+        let mut time = RunningTime::new(Arc::clone(&self.clock));
+        let now = time.now();
         let mut stream = NamedStream {
+            time,
             machine: Machine::new(queue.id, in_flight_max, ack_deadline),
             links: BTreeMap::new(),
             responses: StreamMap::new(),
@@ -200,7 +203,7 @@ impl NamedStream {
         &mut self,
         mut sent: Vec<Settlement>,
     ) -> Result<(), BrokerError> {
-        let now = self.service.clock.monotonic();
+        let now = self.time.now();
         // A client that holds nothing has no other way to show that it is leaving cleanly.
         let postpones_nothing =
             |it: &mut Settlement| it.receipt.is_empty() && it.outcome() == Outcome::Postpone;
@@ -211,13 +214,13 @@ impl NamedStream {
         Ok(())
     }
 
-    pub(crate) fn has_response(&self) -> bool {
-        self.machine.has_output(self.service.clock.monotonic())
+    pub(crate) fn has_response(&mut self) -> bool {
+        self.machine.has_output(self.time.now())
     }
 
     /// Returns the next response. Hold the reservation until it is sent.
     pub(crate) fn next_response(&mut self) -> Option<(SubscribeResponse, Reservation)> {
-        let now = self.service.clock.monotonic();
+        let now = self.time.now();
         let Output { messages, settled, lost, memory } = self.machine.take_output(now)?;
         if !messages.is_empty() {
             let bytes = payload_bytes(&messages) as u64;
@@ -240,7 +243,7 @@ impl NamedStream {
 
     /// Begins to end the stream. Continue to call [`Self::advance`] until it has ended.
     pub(crate) fn begin_ending(&mut self, ending: Ending) {
-        self.machine.end(self.service.clock.monotonic(), ending);
+        self.machine.end(self.time.now(), ending);
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -250,22 +253,19 @@ impl NamedStream {
     /// Closes the links of a stream that has ended. Fails if the node ended it.
     pub(crate) async fn close_links(mut self) -> Result<(), CallError> {
         debug_assert!(self.has_ended(), "locks would be left behind");
-        if self.machine.has_ended_cleanly() {
-            for link in self.links.values() {
-                link.send(LinkRequest {
-                    message: Some(Request::Close(v1::WorkClose {})),
-                    subscriber: 0,
-                });
-            }
-            let closed = async { while self.responses.next().await.is_some() {} };
-            _ = tokio::time::timeout(CLOSE_WAIT_MAX, closed).await;
-        }
+        let last = match self.machine.has_ended_cleanly() {
+            true => LinkRequest { message: Some(Request::Close(v1::WorkClose {})), subscriber: 0 },
+            false => report(SubscriberState::Lost),
+        };
+        std::mem::take(&mut self.links).into_values().for_each(|link| link.send(last.clone()));
+        let closed = async { while self.responses.next().await.is_some() {} };
+        _ = tokio::time::timeout(CLOSE_WAIT_MAX, closed).await;
         self.error.map_or(Ok(()), Err)
     }
 
     /// Sends what is due, and then waits for one input from the leaders or the node. Safe to cancel.
     pub(crate) async fn advance(&mut self) {
-        let now = self.service.clock.monotonic();
+        let now = self.time.now();
         if now >= self.refresh_at
             && let Err(error) = self.refresh(now)
         {
@@ -291,7 +291,7 @@ impl NamedStream {
             Some(granted) = OptionFuture::from(self.awaited_memory.as_mut()) => {
                 self.awaited_memory = None;
                 match granted {
-                    Ok(memory) => self.granted_memory = Some((memory, self.service.clock.monotonic())),
+                    Ok(memory) => self.granted_memory = Some((memory, self.time.now())),
                     Err(error) => self.fail(Ending::Interrupted, error.into()),
                 }
             }
@@ -333,7 +333,7 @@ impl NamedStream {
     }
 
     fn on_response(&mut self, node: NodeId, response: v1::WorkResponse, memory: Reservation) {
-        let now = self.service.clock.monotonic();
+        let now = self.time.now();
         let Some(link) = self.links.get_mut(&node) else { return };
         link.last_response_at = now;
         match response.message {
@@ -375,7 +375,7 @@ impl NamedStream {
     fn on_link_failed(&mut self, node: NodeId, error: CallError) {
         tracing::debug!(queue = self.queue.name, node, %error, "a subscription's link has ended");
         self.drop_link(node);
-        self.refresh_at = self.refresh_at.min(self.service.clock.monotonic() + RECONNECT_INTERVAL);
+        self.refresh_at = self.refresh_at.min(self.time.now() + RECONNECT_INTERVAL);
         if !error.is_transient() {
             self.fail(Ending::Interrupted, error);
         }
@@ -409,7 +409,8 @@ impl NamedStream {
                 if silence >= STALLED_AFTER {
                     self.service.metrics.findings().record_failure(stalled(**node));
                 }
-                return silence >= LIVE_LINK_SILENCE_MAX;
+                // A large event may be in transfer. The connection itself fails if no bytes arrive.
+                return false;
             }
             !self.machine.has_partitions(**node) || silence >= LINK_SILENCE_MAX
         });
@@ -434,9 +435,15 @@ impl NamedStream {
         let end = futures::stream::iter([Err(BrokerError::NotReady { why }.into())]);
         self.responses.insert(node, responses.chain(end).boxed());
         let memory = Reservation::default();
-        self.links
-            .insert(node, Link { requests, last_response_at: now, pull_bytes_max: 0, memory });
+        let link = Link { requests, last_response_at: now, pull_bytes_max: 0, memory };
+        link.send(report(SubscriberState::Connected));
+        self.links.insert(node, link);
     }
+}
+
+/// Returns the request that tells a leader what the end of its link will mean. Older ones ignore it.
+fn report(state: SubscriberState) -> LinkRequest {
+    LinkRequest { message: None, subscriber: state.into() }
 }
 
 impl Link {

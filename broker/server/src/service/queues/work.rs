@@ -236,6 +236,16 @@ impl WorkSession {
         self.disconnect = Disconnect::Clean;
     }
 
+    /// Takes a subscription's report on its client. While that is connected, only the nodes or their
+    /// network can break the stream.
+    pub(crate) fn observe_subscriber(&mut self, state: SubscriberState) {
+        match state {
+            SubscriberState::Connected => self.disconnect = Disconnect::Outage,
+            SubscriberState::Lost => self.disconnect = Disconnect::Broken,
+            _ => {}
+        }
+    }
+
     /// Lets the locks outlast the session, because a worker that is paused or cut off may still be
     /// handling its messages.
     pub(crate) fn keep_locks_on_end(&mut self) {

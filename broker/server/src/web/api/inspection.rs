@@ -14,6 +14,7 @@ use highwater_wire::views::inspection::{Attention, LossPreview};
 use serde::Serialize;
 
 use super::query;
+use crate::service::Cutoff;
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
@@ -37,7 +38,8 @@ pub(super) async fn health(
     uri: Uri,
 ) -> Result<Json<HealthView>, HttpError> {
     Parameters::read(query(&uri), &[])?;
-    let report = web.service.inspection().survey_health(&caller.principal, true).await?;
+    let report =
+        web.service.inspection().survey_health(&caller.principal, true, Cutoff::default()).await?;
     Ok(Json(HealthView {
         healthy: report.is_healthy,
         leaderless_partitions: report.leaderless_partitions,

@@ -38,6 +38,15 @@ fn after_an_outage_messages_return_together_whatever_their_limit() {
 }
 
 #[test]
+fn one_stream_that_breaks_between_nodes_is_an_outage() {
+    let mut partition = with_limit(3, 2);
+    partition.take(1);
+    partition.queue().disconnect(&worker(1), Disconnect::Outage);
+    partition.wait(GRACE_PERIOD + SECOND);
+    assert_eq!(counts_of(&partition.take(2)), [2; 3]);
+}
+
+#[test]
 fn an_outage_does_not_add_to_an_earlier_lost_worker() {
     let mut partition = with_limit(4, 10);
     partition.take(1);

@@ -92,7 +92,7 @@ async fn call(wire: Box<dyn Wire>, message: Bytes) -> Result<Vec<u8>, h2::Error>
 fn connect(buffer_bytes: usize, works_for: Duration) -> (Box<dyn Wire>, Box<dyn Wire>) {
     let ((client, near), (far, server)) = (duplex(buffer_bytes), duplex(buffer_bytes));
     tokio::spawn(deliver_for(works_for, near, far));
-    (with_http2_keepalive(Box::new(client)), with_http2_keepalive(Box::new(server)))
+    (with_http2_keepalive(Box::new(client), None), with_http2_keepalive(Box::new(server), None))
 }
 
 fn message() -> Bytes {

@@ -8,7 +8,7 @@ use highwater_wire::v1;
 use maud::html;
 
 use super::{balance, health, node_tables};
-use crate::service::NodeId;
+use crate::service::{Cutoff, NodeId};
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::console::{PageResult, command, done_notice, pages, select_page};
@@ -44,7 +44,12 @@ pub(in crate::web) async fn show(
     let check: Option<(u64, v1::CheckHealthResponse)> = match query.number("without")? {
         Some(node) => Some((
             node,
-            (&web.service.monitoring().health_without(&caller.principal, node).await?.to_report())
+            (&web
+                .service
+                .monitoring()
+                .health_without(&caller.principal, node, Cutoff::default())
+                .await?
+                .to_report())
                 .into(),
         )),
         None => None,

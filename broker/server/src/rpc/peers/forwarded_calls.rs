@@ -16,7 +16,7 @@ use crate::rpc::status;
 use crate::service::{GroupKind, Service};
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
-    calls.unary(node_methods::FORWARD_CALL, context, call);
+    calls.unary(node_methods::forward_call().path, context, call);
 }
 
 async fn call(

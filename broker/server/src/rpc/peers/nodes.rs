@@ -9,9 +9,11 @@ use std::sync::Arc;
 
 use highwater_wire::isolation::Isolation;
 use highwater_wire::{internal, v1};
+use prost::Message;
 use tonic::{Request, Response, Status};
 
 use super::copy_guard::CopyGuard;
+use super::node_methods::Method;
 use super::sender::{Sender, check_node};
 use super::{node_methods, probe};
 use crate::cluster::{Node, SetAsideCopies, was_removed};
@@ -20,7 +22,7 @@ use crate::net::InFlight;
 use crate::rpc::calls::Calls;
 use crate::rpc::listener_context::ListenerContext;
 use crate::rpc::status;
-use crate::service::{DescribeFor, run_blocking, with_deferred_inputs};
+use crate::service::{DescribeFor, Service, run_blocking, with_deferred_inputs};
 
 /// NodeService of the internal listener.
 pub(in crate::rpc) struct NodeService {
@@ -31,8 +33,12 @@ pub(in crate::rpc) struct NodeService {
 }
 
 impl NodeService {
+    fn service(&self) -> &Service {
+        &self.context.service
+    }
+
     fn node(&self) -> &Node {
-        &self.context.service.internals_for_node().node
+        &self.service().internals_for_node().node
     }
 
     /// Rejects senders from outside the cluster. Discovery and join calls skip this check.
@@ -63,65 +69,202 @@ fn required<T>(field: Option<T>, name: &str) -> Result<T, BrokerError> {
     })
 }
 
+/// Registers the methods that only check that their sender is a member, and delegate.
+struct MemberMethods<'a> {
+    calls: &'a mut Calls,
+    service: &'a Arc<NodeService>,
+}
+
+impl MemberMethods<'_> {
+    fn serve<Req, Resp, F>(
+        &mut self,
+        method: Method<Req, Resp>,
+        handler: fn(Arc<NodeService>, Req) -> F,
+    ) where
+        Req: Message + Default + 'static,
+        Resp: Message + 'static,
+        F: Future<Output = Result<Resp, BrokerError>> + Send + 'static,
+    {
+        let state = (Arc::clone(self.service), handler);
+        self.calls.unary(
+            method.path,
+            &state,
+            |(service, handler), request: Request<Req>| async move {
+                service.check(&request)?;
+                respond(handler(service, request.into_inner()).await)
+            },
+        );
+    }
+}
+
 impl NodeService {
     pub(in crate::rpc) fn register_methods(self, calls: &mut Calls) {
         super::forwarded_calls::register_methods(calls, &self.context);
-        let service = Arc::new(self);
-        calls.unary(node_methods::GET_FOUNDING_STATE, &service, Self::get_founding_state);
-        calls.unary(node_methods::PROMISE_FOUNDING, &service, Self::promise_founding);
-        calls.unary(node_methods::CONFIRM_FOUNDING, &service, Self::confirm_founding);
-        calls.unary(node_methods::JOIN_CLUSTER, &service, Self::join_cluster);
-        calls.unary(node_methods::PROPOSE_METADATA, &service, Self::propose_metadata);
-        calls.unary(node_methods::FETCH_ENTRIES, &service, Self::fetch_entries);
-        calls.unary(node_methods::GET_PARTITIONS, &service, Self::get_partitions);
-        calls.unary(node_methods::FORWARD_PRODUCE, &service, Self::forward_produce);
-        calls.unary(node_methods::FORWARD_CONDITIONAL_PRODUCE, &service, Self::forward_produce_if);
-        calls.unary(node_methods::FORWARD_BATCHES, &service, Self::forward_batches);
-        calls.unary(node_methods::FORWARD_CLAIM_FENCE, &service, Self::forward_claim_fence);
-        calls.unary(node_methods::FORWARD_FETCH, &service, Self::forward_fetch);
+        let service = &Arc::new(self);
+        calls.unary(node_methods::get_founding_state().path, service, Self::get_founding_state);
+        calls.unary(node_methods::join_cluster().path, service, Self::join_cluster);
+        calls.unary(node_methods::propose_metadata().path, service, Self::propose_metadata);
+        calls.unary(node_methods::forward_fetch().path, service, Self::forward_fetch);
         calls.unary(
-            node_methods::FORWARD_UNCOMMITTED_FETCH,
-            &service,
+            node_methods::forward_uncommitted_fetch().path,
+            service,
             Self::forward_uncommitted_fetch,
         );
-        calls.unary(node_methods::FORWARD_FILTERED_FETCH, &service, Self::forward_filtered_fetch);
-        calls.unary(node_methods::RESOLVE_PARTITIONS, &service, Self::resolve_partitions);
-        calls.unary(node_methods::READ_PARTITIONS, &service, Self::read_partitions);
-        calls.unary(node_methods::CALL_MIRROR, &service, Self::call_mirror);
-        calls.unary(node_methods::CALL_REMOTE, &service, Self::call_remote);
-        calls.unary(node_methods::CALL_QUEUE, &service, Self::call_queue);
-        calls.unary(node_methods::MEASURE_BACKLOGS, &service, Self::measure_backlogs);
-        calls.unary(node_methods::LIST_PENDING_OFFSETS, &service, Self::list_pending_offsets);
-        calls.unary(node_methods::FORWARD_FIND_EPOCH, &service, Self::forward_find_epoch);
-        calls.unary(node_methods::FORWARD_TRIM, &service, Self::forward_trim);
-        calls.unary(node_methods::FORWARD_RESTORE, &service, Self::forward_restore);
-        calls.unary(node_methods::FORWARD_RENEW, &service, Self::forward_renew);
-        calls.unary(node_methods::READ_COMPACTED, &service, Self::read_compacted);
-        calls.unary(node_methods::TRANSFER_GROUP, &service, Self::transfer_group);
-        calls.unary(node_methods::GET_COPIES, &service, Self::get_copies);
-        calls.unary(node_methods::INSPECT_SET_ASIDE, &service, Self::inspect_set_aside);
-        calls.unary(node_methods::RECOVER_GROUP, &service, Self::recover_group);
-        calls.unary(node_methods::GET_MEMBERS, &service, Self::get_members);
-        calls.unary(node_methods::DESCRIBE_QUORUM, &service, Self::describe_quorum);
-        calls.unary(node_methods::LIST_GROUPS, &service, Self::list_groups);
-        calls.unary(node_methods::DESCRIBE_GROUPS, &service, Self::describe_groups);
-        calls.unary(node_methods::PREVIEW_RETENTION, &service, Self::preview_retention);
-        calls.unary(node_methods::GET_STATISTICS, &service, Self::get_statistics);
-        calls.unary(node_methods::CALL_TRANSACTION_COORDINATOR, &service, Self::call_coordinator);
-        calls.unary(node_methods::WRITE_MARKERS, &service, Self::write_markers);
-        calls.unary(node_methods::CALL_SCHEDULE_COORDINATOR, &service, Self::call_schedules);
-        calls.unary(node_methods::CALL_SCHEMA_REGISTRY, &service, Self::call_schemas);
-        calls.unary(node_methods::APPEND_RELAYED, &service, Self::append_relayed);
-        calls.unary(node_methods::FORWARD_DELETE_GROUP, &service, Self::forward_delete_group);
-        calls.unary(node_methods::FORWARD_RESET_OFFSETS, &service, Self::forward_reset_offsets);
-        calls.unary(node_methods::FORWARD_COMMIT_OFFSETS, &service, Self::forward_commit_offsets);
         calls.unary(
-            node_methods::FORWARD_TRANSACTION_OFFSETS,
-            &service,
-            Self::forward_transaction_offsets,
+            node_methods::forward_filtered_fetch().path,
+            service,
+            Self::forward_filtered_fetch,
         );
-        calls.unary(node_methods::FORWARD_FETCH_OFFSETS, &service, Self::forward_fetch_offsets);
-        calls.unary(node_methods::FORWARD_ASK, &service, Self::forward_ask);
+        calls.unary(node_methods::read_partitions().path, service, Self::read_partitions);
+        calls.unary(
+            node_methods::forward_reset_offsets().path,
+            service,
+            Self::forward_reset_offsets,
+        );
+        let members = &mut MemberMethods { calls, service };
+        Self::register_cluster_methods(members);
+        Self::register_partition_methods(members);
+        Self::register_group_methods(members);
+        Self::register_feature_methods(members);
+    }
+
+    fn register_cluster_methods(members: &mut MemberMethods<'_>) {
+        members.serve(node_methods::promise_founding(), |this, request| async move {
+            this.node().promise_founding(request).await
+        });
+        members.serve(node_methods::confirm_founding(), |this, request| async move {
+            this.node().confirm_founding(request).await
+        });
+        members.serve(node_methods::fetch_entries(), |this, request| async move {
+            let node = this.node().clone();
+            run_blocking(&this.service().tasks, "reading entries", move || {
+                node.fetch_entries(&request)
+            })
+            .await
+        });
+        members.serve(node_methods::read_compacted(), |this, request| async move {
+            let node = this.node().clone();
+            let read = move || node.read_compacted(&request);
+            run_blocking(&this.service().tasks, "reading compacted segments", read).await
+        });
+        members.serve(node_methods::get_partitions(), Self::get_partitions);
+        members.serve(node_methods::get_copies(), |this, request| async move {
+            Ok(this.node().get_copies(request.group_id).await)
+        });
+        members.serve(node_methods::inspect_set_aside(), |this, request| async move {
+            SetAsideCopies(this.node()).inspect(request).await
+        });
+        members.serve(node_methods::recover_group(), |this, request| async move {
+            this.node().recover_here(&request).await.map(|()| internal::RecoverGroupResponse {})
+        });
+        members.serve(node_methods::get_members(), |this, request| async move {
+            Ok(this.node().led_group_members(&request).await)
+        });
+        members.serve(node_methods::describe_quorum(), |this, _| async move {
+            this.node().describe_led_quorum().await
+        });
+        members.serve(node_methods::transfer_group(), |this, request| async move {
+            let chosen =
+                this.service().cluster().transfer_here(request.group_id, request.to_node_id).await;
+            chosen.map(|to_node_id| internal::TransferGroupResponse { to_node_id })
+        });
+        members.serve(node_methods::get_statistics(), |this, request| async move {
+            Ok(this.service().monitoring().statistics_here(request).await)
+        });
+    }
+
+    fn register_partition_methods(members: &mut MemberMethods<'_>) {
+        members.serve(node_methods::forward_produce(), |this, request| async move {
+            this.service().produce().produce_for_node(&this.in_flight, request).await
+        });
+        members.serve(node_methods::forward_conditional_produce(), |this, request| async move {
+            this.service().produce().produce_if_for_node(&this.in_flight, request).await
+        });
+        members.serve(node_methods::forward_batches(), |this, request| async move {
+            let results =
+                this.service().produce().produce_bundle_for_node(&this.in_flight, request);
+            Ok(batch_results(with_deferred_inputs(results).await))
+        });
+        members.serve(node_methods::forward_claim_fence(), |this, request| async move {
+            this.service().produce().claim_fence_here(&request).await
+        });
+        members.serve(node_methods::forward_restore(), |this, request| async move {
+            this.service().produce().restore_here(&this.in_flight, &request).await
+        });
+        members.serve(node_methods::resolve_partitions(), |this, request| async move {
+            this.service().consume().resolve_partitions_here(&request).await
+        });
+        members.serve(node_methods::measure_backlogs(), |this, request| async move {
+            let backlogs = this.service().partitions().measure_here(request).await?;
+            Ok(v1::BacklogServiceMeasureResponse { backlogs })
+        });
+        members.serve(node_methods::forward_find_epoch(), |this, request| async move {
+            this.service().partitions().find_epoch_here(&request).await
+        });
+        members.serve(node_methods::forward_trim(), |this, request| async move {
+            this.service().topics().trim_here(&request).await
+        });
+        members.serve(node_methods::preview_retention(), |this, request| async move {
+            Ok(this.service().topics().preview_retention_here(&request).await)
+        });
+    }
+
+    fn register_group_methods(members: &mut MemberMethods<'_>) {
+        members.serve(node_methods::list_groups(), |this, _| async move {
+            this.service().groups().groups_here().await
+        });
+        members.serve(node_methods::describe_groups(), |this, request| async move {
+            this.service().groups().describe_groups_here(&request).await
+        });
+        members.serve(node_methods::list_pending_offsets(), |this, request| async move {
+            this.service().groups().pending_offsets_here(request).await
+        });
+        members.serve(node_methods::forward_delete_group(), |this, request| async move {
+            this.service().groups().delete_group_here(&request.group).await?;
+            Ok(v1::GroupServiceDeleteResponse {})
+        });
+        members.serve(node_methods::forward_commit_offsets(), |this, request| async move {
+            this.service().offsets().commit_offsets_here(request).await
+        });
+        members.serve(node_methods::forward_fetch_offsets(), |this, request| async move {
+            this.service().offsets().fetch_offsets_here(&request.group).await
+        });
+        members.serve(node_methods::forward_transaction_offsets(), |this, request| async move {
+            this.service().transactions().commit_transaction_offsets_here(request).await
+        });
+    }
+
+    fn register_feature_methods(members: &mut MemberMethods<'_>) {
+        members.serve(node_methods::call_mirror(), |this, request| async move {
+            this.service().mirrors().call_here(request).await
+        });
+        members.serve(node_methods::call_remote(), |this, request| async move {
+            Ok(this.service().remote().call_here(request).await)
+        });
+        members.serve(node_methods::call_queue(), |this, request| async move {
+            this.service().queues().call_queue_here(request).await
+        });
+        members.serve(node_methods::forward_ask(), |this, request| async move {
+            this.service().requests().ask_here(request).await
+        });
+        members.serve(node_methods::forward_renew(), |this, request| async move {
+            this.service().requests().renew_here(&request)
+        });
+        members.serve(node_methods::call_transaction_coordinator(), |this, request| async move {
+            this.service().internals_for_node().transactions.serve_for_node(request).await
+        });
+        members.serve(node_methods::write_markers(), |this, request| async move {
+            this.service().internals_for_node().transactions.write_markers_for_node(request).await
+        });
+        members.serve(node_methods::call_schedule_coordinator(), |this, request| async move {
+            this.service().internals_for_node().schedules.serve(request).await
+        });
+        members.serve(node_methods::append_relayed(), |this, request| async move {
+            this.service().internals_for_node().schedules.relay_sender().append_here(request).await
+        });
+        members.serve(node_methods::call_schema_registry(), |this, request| async move {
+            this.service().internals_for_node().schemas.serve(request).await
+        });
     }
 
     async fn get_founding_state(
@@ -134,28 +277,10 @@ impl NodeService {
         request.member =
             request.member.filter(|it| check_node(certificate_node, it.node_id).is_ok());
         let mut response = Response::new(self.node().founding_state(&request));
-        let stage = self.context.service.config.tls_stage();
+        let stage = self.service().config.tls_stage();
         let view = self.node().shared_view();
         probe::insert_report(response.metadata_mut(), stage, &view, self.copy_guard.instance);
         Ok(response)
-    }
-
-    async fn promise_founding(
-        self: Arc<Self>,
-        request: Request<internal::PromiseFoundingRequest>,
-    ) -> Result<Response<internal::PromiseFoundingResponse>, Status> {
-        self.check(&request)?;
-        let promised = self.node().promise_founding(request.into_inner()).await;
-        respond(promised.map(|()| internal::PromiseFoundingResponse {}))
-    }
-
-    async fn confirm_founding(
-        self: Arc<Self>,
-        request: Request<internal::ConfirmFoundingRequest>,
-    ) -> Result<Response<internal::ConfirmFoundingResponse>, Status> {
-        self.check(&request)?;
-        let confirmed = self.node().confirm_founding(request.into_inner()).await;
-        respond(confirmed.map(|()| internal::ConfirmFoundingResponse {}))
     }
 
     async fn join_cluster(
@@ -193,35 +318,14 @@ impl NodeService {
         respond(outcome.map(|outcome| internal::ProposeMetadataResponse { outcome: Some(outcome) }))
     }
 
-    async fn fetch_entries(
-        self: Arc<Self>,
-        request: Request<internal::FetchEntriesRequest>,
-    ) -> Result<Response<internal::FetchEntriesResponse>, Status> {
-        self.check(&request)?;
-        let node = self.node().clone();
-        let fetch = move || node.fetch_entries(request.get_ref());
-        respond(run_blocking(&self.context.service.tasks, "reading entries", fetch).await)
-    }
-
-    async fn read_compacted(
-        self: Arc<Self>,
-        request: Request<internal::ReadCompactedRequest>,
-    ) -> Result<Response<internal::ReadCompactedResponse>, Status> {
-        self.check(&request)?;
-        let node = self.node().clone();
-        let read = move || node.read_compacted(request.get_ref());
-        respond(run_blocking(&self.context.service.tasks, "reading compacted segments", read).await)
-    }
-
     async fn get_partitions(
         self: Arc<Self>,
-        request: Request<internal::GetPartitionsRequest>,
-    ) -> Result<Response<internal::GetPartitionsResponse>, Status> {
-        self.check(&request)?;
-        let internal::GetPartitionsRequest { group_ids, wants_ends } = request.into_inner();
+        request: internal::GetPartitionsRequest,
+    ) -> Result<internal::GetPartitionsResponse, BrokerError> {
+        let internal::GetPartitionsRequest { group_ids, wants_ends } = request;
         let wanted: HashSet<u64> = group_ids.into_iter().collect();
         let what = if wants_ends { DescribeFor::EndOffsets } else { DescribeFor::Health };
-        let partitions = self.context.service.partitions();
+        let partitions = self.service().partitions();
         let led = partitions.led_partitions_here(wanted.iter().copied(), what).await.into_iter();
         let groups = led.map(|(group_id, partition)| {
             let partition = Some(partition);
@@ -236,86 +340,7 @@ impl NodeService {
                 replica: Some(replica),
             })
             .collect();
-        Ok(Response::new(internal::GetPartitionsResponse { groups, quarantined }))
-    }
-
-    async fn get_copies(
-        self: Arc<Self>,
-        request: Request<internal::GetCopiesRequest>,
-    ) -> Result<Response<internal::GetCopiesResponse>, Status> {
-        self.check(&request)?;
-        Ok(Response::new(self.node().get_copies(request.get_ref().group_id).await))
-    }
-
-    async fn inspect_set_aside(
-        self: Arc<Self>,
-        request: Request<internal::InspectSetAsideRequest>,
-    ) -> Result<Response<internal::InspectSetAsideResponse>, Status> {
-        self.check(&request)?;
-        respond(SetAsideCopies(self.node()).inspect(request.into_inner()).await)
-    }
-
-    async fn recover_group(
-        self: Arc<Self>,
-        request: Request<internal::RecoverGroupRequest>,
-    ) -> Result<Response<internal::RecoverGroupResponse>, Status> {
-        self.check(&request)?;
-        let recovered = self.node().recover_here(request.get_ref()).await;
-        respond(recovered.map(|()| internal::RecoverGroupResponse {}))
-    }
-
-    async fn get_members(
-        self: Arc<Self>,
-        request: Request<internal::GetMembersRequest>,
-    ) -> Result<Response<internal::GetMembersResponse>, Status> {
-        self.check(&request)?;
-        Ok(Response::new(self.node().led_group_members(request.get_ref()).await))
-    }
-
-    async fn forward_produce(
-        self: Arc<Self>,
-        request: Request<v1::ProduceRequest>,
-    ) -> Result<Response<v1::ProduceResponse>, Status> {
-        self.check(&request)?;
-        respond(
-            self.context
-                .service
-                .produce()
-                .produce_for_node(&self.in_flight, request.into_inner())
-                .await,
-        )
-    }
-
-    async fn forward_produce_if(
-        self: Arc<Self>,
-        request: Request<v1::ConditionalProduceRequest>,
-    ) -> Result<Response<v1::ProduceResponse>, Status> {
-        self.check(&request)?;
-        respond(
-            self.context
-                .service
-                .produce()
-                .produce_if_for_node(&self.in_flight, request.into_inner())
-                .await,
-        )
-    }
-
-    async fn forward_batches(
-        self: Arc<Self>,
-        request: Request<internal::ForwardBatchesRequest>,
-    ) -> Result<Response<internal::ForwardBatchesResponse>, Status> {
-        self.check(&request)?;
-        let produce = self.context.service.produce();
-        let results = produce.produce_bundle_for_node(&self.in_flight, request.into_inner());
-        Ok(Response::new(batch_results(with_deferred_inputs(results).await)))
-    }
-
-    async fn forward_claim_fence(
-        self: Arc<Self>,
-        request: Request<v1::ClaimFenceRequest>,
-    ) -> Result<Response<v1::ClaimFenceResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.produce().claim_fence_here(request.get_ref()).await)
+        Ok(internal::GetPartitionsResponse { groups, quarantined })
     }
 
     async fn forward_fetch(
@@ -352,23 +377,10 @@ impl NodeService {
         filter: &str,
     ) -> Result<Response<v1::FetchResponse>, Status> {
         self.check(&request)?;
-        let (response, memory) = respond(
-            self.context
-                .service
-                .consume()
-                .fetch_for_node(request.get_ref(), isolation, filter)
-                .await,
-        )?
-        .into_inner();
+        let fetched =
+            self.service().consume().fetch_for_node(request.get_ref(), isolation, filter).await;
+        let (response, memory) = respond(fetched)?.into_inner();
         Ok(crate::rpc::response_memory::response(response, memory))
-    }
-
-    async fn resolve_partitions(
-        self: Arc<Self>,
-        request: Request<internal::ResolvePartitionsRequest>,
-    ) -> Result<Response<internal::ResolvePartitionsResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.consume().resolve_partitions_here(request.get_ref()).await)
     }
 
     async fn read_partitions(
@@ -376,230 +388,9 @@ impl NodeService {
         request: Request<internal::ReadPartitionsRequest>,
     ) -> Result<Response<internal::ReadPartitionsResponse>, Status> {
         self.check(&request)?;
-        let read = self.context.service.consume().read_partitions_here(request.get_ref()).await;
+        let read = self.service().consume().read_partitions_here(request.get_ref()).await;
         let (response, memory) = respond(read)?.into_inner();
         Ok(crate::rpc::response_memory::response(response, memory))
-    }
-
-    async fn call_mirror(
-        self: Arc<Self>,
-        request: Request<internal::CallMirrorRequest>,
-    ) -> Result<Response<internal::CallMirrorResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.mirrors().call_here(request.into_inner()).await)
-    }
-
-    async fn call_remote(
-        self: Arc<Self>,
-        request: Request<internal::CallRemoteRequest>,
-    ) -> Result<Response<internal::CallRemoteResponse>, Status> {
-        self.check(&request)?;
-        Ok(Response::new(self.context.service.remote().call_here(request.into_inner()).await))
-    }
-
-    async fn call_queue(
-        self: Arc<Self>,
-        request: Request<internal::CallQueueRequest>,
-    ) -> Result<Response<internal::CallQueueResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.queues().call_queue_here(request.into_inner()).await)
-    }
-
-    async fn measure_backlogs(
-        self: Arc<Self>,
-        request: Request<internal::MeasureBacklogsRequest>,
-    ) -> Result<Response<v1::BacklogServiceMeasureResponse>, Status> {
-        self.check(&request)?;
-        let backlogs = self.context.service.partitions().measure_here(request.into_inner()).await;
-        respond(backlogs.map(|backlogs| v1::BacklogServiceMeasureResponse { backlogs }))
-    }
-
-    async fn list_pending_offsets(
-        self: Arc<Self>,
-        request: Request<v1::ListPendingOffsetsRequest>,
-    ) -> Result<Response<v1::ListPendingOffsetsResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.groups().pending_offsets_here(request.into_inner()).await)
-    }
-
-    async fn forward_commit_offsets(
-        self: Arc<Self>,
-        request: Request<v1::CommitOffsetsRequest>,
-    ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.offsets().commit_offsets_here(request.into_inner()).await)
-    }
-
-    async fn forward_transaction_offsets(
-        self: Arc<Self>,
-        request: Request<internal::ForwardTransactionOffsetsRequest>,
-    ) -> Result<Response<internal::ForwardTransactionOffsetsResponse>, Status> {
-        self.check(&request)?;
-        respond(
-            self.context
-                .service
-                .transactions()
-                .commit_transaction_offsets_here(request.into_inner())
-                .await,
-        )
-    }
-
-    async fn forward_fetch_offsets(
-        self: Arc<Self>,
-        request: Request<v1::FetchOffsetsRequest>,
-    ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.offsets().fetch_offsets_here(&request.get_ref().group).await)
-    }
-
-    async fn forward_ask(
-        self: Arc<Self>,
-        request: Request<internal::ForwardAskRequest>,
-    ) -> Result<Response<v1::AskResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.requests().ask_here(request.into_inner()).await)
-    }
-
-    async fn forward_find_epoch(
-        self: Arc<Self>,
-        request: Request<v1::FindEpochRequest>,
-    ) -> Result<Response<v1::FindEpochResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.partitions().find_epoch_here(request.get_ref()).await)
-    }
-
-    async fn forward_trim(
-        self: Arc<Self>,
-        request: Request<v1::TopicServiceTrimRequest>,
-    ) -> Result<Response<v1::TopicServiceTrimResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.topics().trim_here(request.get_ref()).await)
-    }
-
-    async fn forward_restore(
-        self: Arc<Self>,
-        request: Request<v1::TopicServiceRestoreRequest>,
-    ) -> Result<Response<v1::TopicServiceRestoreResponse>, Status> {
-        self.check(&request)?;
-        respond(
-            self.context.service.produce().restore_here(&self.in_flight, request.get_ref()).await,
-        )
-    }
-
-    async fn forward_renew(
-        self: Arc<Self>,
-        request: Request<v1::RegistryServiceRenewRequest>,
-    ) -> Result<Response<v1::RegistryServiceRenewResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.requests().renew_here(request.get_ref()))
-    }
-
-    async fn transfer_group(
-        self: Arc<Self>,
-        request: Request<internal::TransferGroupRequest>,
-    ) -> Result<Response<internal::TransferGroupResponse>, Status> {
-        self.check(&request)?;
-        let internal::TransferGroupRequest { group_id, to_node_id } = request.into_inner();
-        let chosen = self.context.service.cluster().transfer_here(group_id, to_node_id).await;
-        respond(chosen.map(|to_node_id| internal::TransferGroupResponse { to_node_id }))
-    }
-
-    async fn describe_quorum(
-        self: Arc<Self>,
-        request: Request<internal::DescribeQuorumRequest>,
-    ) -> Result<Response<internal::DescribeQuorumResponse>, Status> {
-        self.check(&request)?;
-        respond(self.node().describe_led_quorum().await)
-    }
-
-    async fn list_groups(
-        self: Arc<Self>,
-        request: Request<v1::GroupServiceListRequest>,
-    ) -> Result<Response<v1::GroupServiceListResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.groups().groups_here().await)
-    }
-
-    async fn describe_groups(
-        self: Arc<Self>,
-        request: Request<internal::DescribeGroupsRequest>,
-    ) -> Result<Response<internal::DescribeGroupsResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.groups().describe_groups_here(request.get_ref()).await)
-    }
-
-    async fn preview_retention(
-        self: Arc<Self>,
-        request: Request<internal::PreviewRetentionRequest>,
-    ) -> Result<Response<internal::PreviewRetentionResponse>, Status> {
-        self.check(&request)?;
-        Ok(Response::new(
-            self.context.service.topics().preview_retention_here(request.get_ref()).await,
-        ))
-    }
-
-    async fn get_statistics(
-        self: Arc<Self>,
-        request: Request<internal::GetStatisticsRequest>,
-    ) -> Result<Response<internal::GetStatisticsResponse>, Status> {
-        self.check(&request)?;
-        let monitoring = self.context.service.monitoring();
-        Ok(Response::new(monitoring.statistics_here(request.into_inner()).await))
-    }
-
-    async fn call_coordinator(
-        self: Arc<Self>,
-        request: Request<internal::CallTransactionCoordinatorRequest>,
-    ) -> Result<Response<internal::CallTransactionCoordinatorResponse>, Status> {
-        self.check(&request)?;
-        let transactions = &self.context.service.internals_for_node().transactions;
-        respond(transactions.serve_for_node(request.into_inner()).await)
-    }
-
-    async fn write_markers(
-        self: Arc<Self>,
-        request: Request<internal::WriteMarkersRequest>,
-    ) -> Result<Response<internal::WriteMarkersResponse>, Status> {
-        self.check(&request)?;
-        let transactions = &self.context.service.internals_for_node().transactions;
-        respond(transactions.write_markers_for_node(request.into_inner()).await)
-    }
-
-    async fn call_schedules(
-        self: Arc<Self>,
-        request: Request<internal::CallScheduleCoordinatorRequest>,
-    ) -> Result<Response<internal::CallScheduleCoordinatorResponse>, Status> {
-        self.check(&request)?;
-        respond(
-            self.context.service.internals_for_node().schedules.serve(request.into_inner()).await,
-        )
-    }
-
-    async fn call_schemas(
-        self: Arc<Self>,
-        request: Request<internal::CallSchemaRegistryRequest>,
-    ) -> Result<Response<internal::CallSchemaRegistryResponse>, Status> {
-        self.check(&request)?;
-        respond(self.context.service.internals_for_node().schemas.serve(request.into_inner()).await)
-    }
-
-    async fn append_relayed(
-        self: Arc<Self>,
-        request: Request<internal::AppendRelayedRequest>,
-    ) -> Result<Response<internal::AppendRelayedResponse>, Status> {
-        self.check(&request)?;
-        let sender = self.context.service.internals_for_node().schedules.relay_sender();
-        respond(sender.append_here(request.into_inner()).await)
-    }
-
-    async fn forward_delete_group(
-        self: Arc<Self>,
-        request: Request<v1::GroupServiceDeleteRequest>,
-    ) -> Result<Response<v1::GroupServiceDeleteResponse>, Status> {
-        self.check(&request)?;
-        let deleted =
-            self.context.service.groups().delete_group_here(&request.get_ref().group).await;
-        respond(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
     }
 
     async fn forward_reset_offsets(
@@ -607,7 +398,7 @@ impl NodeService {
         request: Request<v1::ResetOffsetsRequest>,
     ) -> Result<Response<v1::ResetOffsetsResponse>, Status> {
         self.check(&request)?;
-        let reset = self.context.service.offsets().reset_offsets_here(request.into_inner()).await;
+        let reset = self.service().offsets().reset_offsets_here(request.into_inner()).await;
         reset.map(Response::new).map_err(|error| status::call_status(&error, &|_| None))
     }
 }

@@ -28,7 +28,7 @@ use crate::error::BrokerError;
 use crate::metrics::Metrics;
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 use crate::rpc::status::status as status_of;
-use crate::service::produce_timeout;
+use crate::service::{TIMEOUT_MS_DEFAULT, produce_timeout};
 
 /// The timeout of a call, in addition to any wait that the request specifies.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -99,17 +99,8 @@ impl GrpcPeerCalls {
         Ok(channel)
     }
 
-    async fn call<Resp: Message + Default>(
-        &self,
-        address: &str,
-        method: &'static str,
-        request: impl Message + 'static,
-    ) -> Result<Resp, PeerError> {
-        self.call_with_wait(address, method, request, Duration::ZERO).await
-    }
-
     /// Makes a call whose timeout is extended by `wait`.
-    async fn call_with_wait<Resp: Message + Default>(
+    async fn call<Resp: Message + Default>(
         &self,
         address: &str,
         method: &'static str,
@@ -149,6 +140,59 @@ impl GrpcPeerCalls {
     ) -> Result<Resp, PeerError> {
         let unsent = BrokerError::NotLeader { leader: None };
         self.call_or_unsent(address, method, request, wait, unsent).await
+    }
+
+    /// Calls the node of a service's instance. One that accepts no connection has no responder.
+    async fn call_responder(
+        &self,
+        address: &str,
+        method: &'static str,
+        request: internal::ForwardAskRequest,
+        wait: Duration,
+    ) -> Result<v1::AskResponse, PeerError> {
+        let service = request.question.as_ref().map(|it| it.service.clone()).unwrap_or_default();
+        let unsent = BrokerError::NoResponders { service };
+        self.call_or_unsent(address, method, request, wait, unsent).await
+    }
+
+    /// Calls a leader on a link, if one can take the request now.
+    async fn call_on_link(
+        &self,
+        address: &str,
+        method: &'static str,
+        request: internal::ForwardBatchesRequest,
+        wait: Duration,
+    ) -> Result<internal::ForwardBatchesResponse, PeerError> {
+        let deadline = CALL_TIMEOUT.saturating_add(wait);
+        let Some(response) = self.streams.try_publish(address, &request, deadline) else {
+            return self.watch(address, self.call_leader(address, method, request, wait)).await;
+        };
+        let why = match tokio::time::timeout(deadline, response).await {
+            Ok(Ok(response)) => return Ok(response),
+            Ok(Err(_)) => "the link has ended".to_owned(),
+            Err(_) => format!("no response within {deadline:?}"),
+        };
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+
+    /// Calls whichever node is at the address.
+    async fn call_any_peer<Resp: Message + Default>(
+        &self,
+        address: &str,
+        method: &'static str,
+        request: impl Message + 'static,
+        wait: Duration,
+    ) -> Result<Resp, PeerError> {
+        let channel = self.channel(address, ExpectedPeer::Any)?;
+        let response = self.exchange(channel, method, AnyMessage::new(request), wait).await;
+        // A node that bootstraps or joins has no Raft streams yet that would report a mismatch.
+        if let Err(status) = &response
+            && let Some(peer) = self.dialer.diagnose(address, status).await
+            && let Some(why) = self.dialer.stage().mismatch("this node", peer, "that node")
+        {
+            return Err(PeerError::Unreachable { address: address.to_owned(), why });
+        }
+        decode(address, response)
     }
 
     /// Makes a call that fails with `unsent` if no connection could be opened, so that the caller
@@ -220,441 +264,36 @@ fn decode<Resp: Message + Default>(
     response.and_then(decoded).map_err(|status| peer_error(address, &status))
 }
 
-#[async_trait]
-impl PeerCalls for GrpcPeerCalls {
-    async fn get_founding_state(
-        &self,
-        address: &str,
-        request: internal::GetFoundingStateRequest,
-    ) -> Result<internal::GetFoundingStateResponse, PeerError> {
-        let channel = self.channel(address, ExpectedPeer::Any)?;
-        let (message, wait) = (AnyMessage::new(request), Duration::ZERO);
-        let response =
-            self.exchange(channel, node_methods::GET_FOUNDING_STATE, message, wait).await;
-        // A node that bootstraps or joins has no Raft streams yet that would report a mismatch.
-        if let Err(status) = &response
-            && let Some(peer) = self.dialer.diagnose(address, status).await
-            && let Some(why) = self.dialer.stage().mismatch("this node", peer, "that node")
-        {
-            return Err(PeerError::Unreachable { address: address.to_owned(), why });
-        }
-        decode(address, response)
-    }
+fn millis(count: u32) -> Duration {
+    Duration::from_millis(count.into())
+}
 
-    async fn promise_founding(
-        &self,
-        address: &str,
-        request: internal::PromiseFoundingRequest,
-    ) -> Result<(), PeerError> {
-        let response = self.call(address, node_methods::PROMISE_FOUNDING, request).await;
-        response.map(|_: internal::PromiseFoundingResponse| ())
-    }
-
-    async fn confirm_founding(
-        &self,
-        address: &str,
-        request: internal::ConfirmFoundingRequest,
-    ) -> Result<(), PeerError> {
-        let response = self.call(address, node_methods::CONFIRM_FOUNDING, request).await;
-        response.map(|_: internal::ConfirmFoundingResponse| ())
-    }
-
-    async fn join_cluster(
-        &self,
-        address: &str,
-        request: internal::JoinClusterRequest,
-    ) -> Result<internal::JoinClusterResponse, PeerError> {
-        self.call(address, node_methods::JOIN_CLUSTER, request).await
-    }
-
-    async fn propose_metadata(
-        &self,
-        address: &str,
-        request: internal::ProposeMetadataRequest,
-    ) -> Result<internal::ProposeMetadataResponse, PeerError> {
-        self.call_leader(address, node_methods::PROPOSE_METADATA, request, Duration::ZERO).await
-    }
-
-    async fn fetch_entries(
-        &self,
-        address: &str,
-        request: internal::FetchEntriesRequest,
-    ) -> Result<internal::FetchEntriesResponse, PeerError> {
-        self.call(address, node_methods::FETCH_ENTRIES, request).await
-    }
-
-    async fn read_compacted(
-        &self,
-        address: &str,
-        request: internal::ReadCompactedRequest,
-    ) -> Result<internal::ReadCompactedResponse, PeerError> {
-        self.call(address, node_methods::READ_COMPACTED, request).await
-    }
-
-    async fn get_partitions(
-        &self,
-        address: &str,
-        request: internal::GetPartitionsRequest,
-    ) -> Result<internal::GetPartitionsResponse, PeerError> {
-        self.call(address, node_methods::GET_PARTITIONS, request).await
-    }
-
-    async fn get_copies(
-        &self,
-        address: &str,
-        request: internal::GetCopiesRequest,
-    ) -> Result<internal::GetCopiesResponse, PeerError> {
-        self.call_with_wait(address, node_methods::GET_COPIES, request, RECOVERY_MAX).await
-    }
-
-    async fn inspect_set_aside(
-        &self,
-        address: &str,
-        request: internal::InspectSetAsideRequest,
-    ) -> Result<internal::InspectSetAsideResponse, PeerError> {
-        self.call_with_wait(address, node_methods::INSPECT_SET_ASIDE, request, RECOVERY_MAX).await
-    }
-
-    async fn recover_group(
-        &self,
-        address: &str,
-        request: internal::RecoverGroupRequest,
-    ) -> Result<internal::RecoverGroupResponse, PeerError> {
-        self.call_with_wait(address, node_methods::RECOVER_GROUP, request, RECOVERY_MAX).await
-    }
-
-    async fn get_members(
-        &self,
-        address: &str,
-        request: internal::GetMembersRequest,
-    ) -> Result<internal::GetMembersResponse, PeerError> {
-        self.call(address, node_methods::GET_MEMBERS, request).await
-    }
-
-    async fn transfer_group(
-        &self,
-        address: &str,
-        request: internal::TransferGroupRequest,
-    ) -> Result<internal::TransferGroupResponse, PeerError> {
-        self.call(address, node_methods::TRANSFER_GROUP, request).await
-    }
-
-    async fn forward_produce(
-        &self,
-        address: &str,
-        request: v1::ProduceRequest,
-    ) -> Result<v1::ProduceResponse, PeerError> {
-        let wait = produce_timeout(request.timeout_ms);
-        self.call_leader(address, node_methods::FORWARD_PRODUCE, request, wait).await
-    }
-
-    async fn forward_conditional_produce(
-        &self,
-        address: &str,
-        request: v1::ConditionalProduceRequest,
-    ) -> Result<v1::ProduceResponse, PeerError> {
-        let wait = produce_timeout(request.request.as_ref().map_or(0, |it| it.timeout_ms));
-        self.call_leader(address, node_methods::FORWARD_CONDITIONAL_PRODUCE, request, wait).await
-    }
-
-    async fn forward_batches(
-        &self,
-        address: &str,
-        request: internal::ForwardBatchesRequest,
-    ) -> Result<internal::ForwardBatchesResponse, PeerError> {
-        let wait = produce_timeout(request.requests.first().map_or(0, |it| it.timeout_ms));
-        let deadline = CALL_TIMEOUT.saturating_add(wait);
-        let Some(response) = self.streams.try_publish(address, &request, deadline) else {
-            let call = self.call_leader(address, node_methods::FORWARD_BATCHES, request, wait);
-            return self.watch(address, call).await;
-        };
-        let why = match tokio::time::timeout(deadline, response).await {
-            Ok(Ok(response)) => return Ok(response),
-            Ok(Err(_)) => "the link has ended".to_owned(),
-            Err(_) => format!("no response within {deadline:?}"),
-        };
-        Err(PeerError::Unreachable { address: address.to_owned(), why })
-    }
-
-    async fn forward_claim_fence(
-        &self,
-        address: &str,
-        request: v1::ClaimFenceRequest,
-    ) -> Result<v1::ClaimFenceResponse, PeerError> {
-        let wait = produce_timeout(0);
-        self.call_leader(address, node_methods::FORWARD_CLAIM_FENCE, request, wait).await
-    }
-
-    async fn forward_commit_offsets(
-        &self,
-        address: &str,
-        request: v1::CommitOffsetsRequest,
-    ) -> Result<v1::CommitOffsetsResponse, PeerError> {
-        self.call_leader(address, node_methods::FORWARD_COMMIT_OFFSETS, request, Duration::ZERO)
-            .await
-    }
-
-    async fn forward_transaction_offsets(
-        &self,
-        address: &str,
-        request: internal::ForwardTransactionOffsetsRequest,
-    ) -> Result<internal::ForwardTransactionOffsetsResponse, PeerError> {
-        self.call(address, node_methods::FORWARD_TRANSACTION_OFFSETS, request).await
-    }
-
-    async fn forward_fetch_offsets(
-        &self,
-        address: &str,
-        request: v1::FetchOffsetsRequest,
-    ) -> Result<v1::FetchOffsetsResponse, PeerError> {
-        self.call(address, node_methods::FORWARD_FETCH_OFFSETS, request).await
-    }
-
-    async fn forward_ask(
-        &self,
-        address: &str,
-        request: internal::ForwardAskRequest,
-    ) -> Result<v1::AskResponse, PeerError> {
-        let ask_request = request.question.as_ref();
-        let wait = ask_request.map_or(0, |ask_request| u64::from(ask_request.timeout_ms));
-        let service =
-            ask_request.map(|ask_request| ask_request.service.clone()).unwrap_or_default();
-        let (wait, unsent) = (Duration::from_millis(wait), BrokerError::NoResponders { service });
-        self.call_or_unsent(address, node_methods::FORWARD_ASK, request, wait, unsent).await
-    }
-
-    async fn forward_fetch(
-        &self,
-        address: &str,
-        request: v1::FetchRequest,
-    ) -> Result<v1::FetchResponse, PeerError> {
-        let wait = Duration::from_millis(u64::from(request.wait_ms_max));
-        self.call_leader(address, node_methods::FORWARD_FETCH, request, wait).await
-    }
-
-    async fn forward_uncommitted_fetch(
-        &self,
-        address: &str,
-        request: v1::FetchRequest,
-    ) -> Result<v1::FetchResponse, PeerError> {
-        let wait = Duration::from_millis(u64::from(request.wait_ms_max));
-        self.call_leader(address, node_methods::FORWARD_UNCOMMITTED_FETCH, request, wait).await
-    }
-
-    async fn forward_filtered_fetch(
-        &self,
-        address: &str,
-        request: internal::ForwardFilteredFetchRequest,
-    ) -> Result<v1::FetchResponse, PeerError> {
-        let wait =
-            Duration::from_millis(request.fetch.as_ref().map_or(0, |it| it.wait_ms_max.into()));
-        self.call_leader(address, node_methods::FORWARD_FILTERED_FETCH, request, wait).await
-    }
-
-    async fn forward_call(
-        &self,
-        address: &str,
-        request: internal::ForwardedRequest,
-    ) -> Result<internal::ForwardedResponse, PeerError> {
-        let wait = match request.call {
-            Some(internal::forwarded_request::Call::PauseCommits(_)) => PAUSE_WAIT_MAX,
-            _ => Duration::ZERO,
-        };
-        self.call_leader(address, node_methods::FORWARD_CALL, request, wait).await
-    }
-
-    async fn resolve_partitions(
-        &self,
-        address: &str,
-        request: internal::ResolvePartitionsRequest,
-    ) -> Result<internal::ResolvePartitionsResponse, PeerError> {
-        self.call_if_known(address, node_methods::RESOLVE_PARTITIONS, request, Duration::ZERO).await
-    }
-
-    async fn read_partitions(
-        &self,
-        address: &str,
-        request: internal::ReadPartitionsRequest,
-    ) -> Result<internal::ReadPartitionsResponse, PeerError> {
-        let wait = Duration::from_millis(request.wait_ms_max.into());
-        self.call_if_known(address, node_methods::READ_PARTITIONS, request, wait).await
-    }
-
-    async fn call_mirror(
-        &self,
-        address: &str,
-        request: internal::CallMirrorRequest,
-    ) -> Result<internal::CallMirrorResponse, PeerError> {
-        let wait = Duration::from_millis(request.wait_ms.into());
-        self.call_leader(address, node_methods::CALL_MIRROR, request, wait).await
-    }
-
-    async fn call_remote(
-        &self,
-        address: &str,
-        request: internal::CallRemoteRequest,
-    ) -> Result<internal::CallRemoteResponse, PeerError> {
-        let wait = match request.check {
-            true => REMOTE_CHECK_MAX,
-            false => Duration::from_millis(request.wait_ms.into()),
-        };
-        self.call_with_wait(address, node_methods::CALL_REMOTE, request, wait).await
-    }
-
-    async fn call_queue(
-        &self,
-        address: &str,
-        request: internal::CallQueueRequest,
-    ) -> Result<internal::CallQueueResponse, PeerError> {
-        self.call_leader(address, node_methods::CALL_QUEUE, request, QUEUE_WAIT_MAX).await
-    }
-
-    async fn measure_backlogs(
-        &self,
-        address: &str,
-        request: internal::MeasureBacklogsRequest,
-    ) -> Result<v1::BacklogServiceMeasureResponse, PeerError> {
-        self.call(address, node_methods::MEASURE_BACKLOGS, request).await
-    }
-
-    async fn list_pending_offsets(
-        &self,
-        address: &str,
-        request: v1::ListPendingOffsetsRequest,
-    ) -> Result<v1::ListPendingOffsetsResponse, PeerError> {
-        self.call(address, node_methods::LIST_PENDING_OFFSETS, request).await
-    }
-
-    async fn forward_find_epoch(
-        &self,
-        address: &str,
-        request: v1::FindEpochRequest,
-    ) -> Result<v1::FindEpochResponse, PeerError> {
-        self.call_leader(address, node_methods::FORWARD_FIND_EPOCH, request, Duration::ZERO).await
-    }
-
-    async fn forward_trim(
-        &self,
-        address: &str,
-        request: v1::TopicServiceTrimRequest,
-    ) -> Result<v1::TopicServiceTrimResponse, PeerError> {
-        self.call_leader(address, node_methods::FORWARD_TRIM, request, Duration::ZERO).await
-    }
-
-    async fn forward_restore(
-        &self,
-        address: &str,
-        request: v1::TopicServiceRestoreRequest,
-    ) -> Result<v1::TopicServiceRestoreResponse, PeerError> {
-        let wait = Duration::from_millis(u64::from(crate::service::TIMEOUT_MS_DEFAULT));
-        self.call_leader(address, node_methods::FORWARD_RESTORE, request, wait).await
-    }
-
-    async fn forward_renew(
-        &self,
-        address: &str,
-        request: v1::RegistryServiceRenewRequest,
-    ) -> Result<v1::RegistryServiceRenewResponse, PeerError> {
-        self.call(address, node_methods::FORWARD_RENEW, request).await
-    }
-
-    async fn describe_quorum(
-        &self,
-        address: &str,
-        request: internal::DescribeQuorumRequest,
-    ) -> Result<internal::DescribeQuorumResponse, PeerError> {
-        self.call(address, node_methods::DESCRIBE_QUORUM, request).await
-    }
-
-    async fn list_groups(
-        &self,
-        address: &str,
-        request: v1::GroupServiceListRequest,
-    ) -> Result<v1::GroupServiceListResponse, PeerError> {
-        self.call(address, node_methods::LIST_GROUPS, request).await
-    }
-
-    async fn describe_groups(
-        &self,
-        address: &str,
-        request: internal::DescribeGroupsRequest,
-    ) -> Result<internal::DescribeGroupsResponse, PeerError> {
-        self.call(address, node_methods::DESCRIBE_GROUPS, request).await
-    }
-
-    async fn preview_retention(
-        &self,
-        address: &str,
-        request: internal::PreviewRetentionRequest,
-    ) -> Result<internal::PreviewRetentionResponse, PeerError> {
-        self.call(address, node_methods::PREVIEW_RETENTION, request).await
-    }
-
-    async fn get_statistics(
-        &self,
-        address: &str,
-        request: internal::GetStatisticsRequest,
-    ) -> Result<internal::GetStatisticsResponse, PeerError> {
-        self.call(address, node_methods::GET_STATISTICS, request).await
-    }
-
-    async fn call_transaction_coordinator(
-        &self,
-        address: &str,
-        request: internal::CallTransactionCoordinatorRequest,
-    ) -> Result<internal::CallTransactionCoordinatorResponse, PeerError> {
-        self.call(address, node_methods::CALL_TRANSACTION_COORDINATOR, request).await
-    }
-
-    async fn call_schedule_coordinator(
-        &self,
-        address: &str,
-        request: internal::CallScheduleCoordinatorRequest,
-    ) -> Result<internal::CallScheduleCoordinatorResponse, PeerError> {
-        self.call(address, node_methods::CALL_SCHEDULE_COORDINATOR, request).await
-    }
-
-    async fn call_schema_registry(
-        &self,
-        address: &str,
-        request: internal::CallSchemaRegistryRequest,
-    ) -> Result<internal::CallSchemaRegistryResponse, PeerError> {
-        self.call(address, node_methods::CALL_SCHEMA_REGISTRY, request).await
-    }
-
-    async fn append_relayed(
-        &self,
-        address: &str,
-        request: internal::AppendRelayedRequest,
-    ) -> Result<internal::AppendRelayedResponse, PeerError> {
-        self.call(address, node_methods::APPEND_RELAYED, request).await
-    }
-
-    async fn write_markers(
-        &self,
-        address: &str,
-        request: internal::WriteMarkersRequest,
-    ) -> Result<internal::WriteMarkersResponse, PeerError> {
-        self.call(address, node_methods::WRITE_MARKERS, request).await
-    }
-
-    async fn forward_delete_group(
-        &self,
-        address: &str,
-        request: v1::GroupServiceDeleteRequest,
-    ) -> Result<v1::GroupServiceDeleteResponse, PeerError> {
-        self.call_leader(address, node_methods::FORWARD_DELETE_GROUP, request, Duration::ZERO).await
-    }
-
-    async fn forward_reset_offsets(
-        &self,
-        address: &str,
-        request: v1::ResetOffsetsRequest,
-    ) -> Result<v1::ResetOffsetsResponse, PeerError> {
-        self.call_leader(address, node_methods::FORWARD_RESET_OFFSETS, request, Duration::ZERO)
-            .await
+fn forwarded_call_wait(request: &internal::ForwardedRequest) -> Duration {
+    match request.call {
+        Some(internal::forwarded_request::Call::PauseCommits(_)) => PAUSE_WAIT_MAX,
+        _ => Duration::ZERO,
     }
 }
+
+/// Gives a closure of the table its argument's type.
+fn apply<T>(wait: fn(&T) -> Duration, request: &T) -> Duration {
+    wait(request)
+}
+
+macro_rules! implement_calls {
+    ($($_section:ident {
+        $($name:ident($request:ty) -> $response:ty = $_path:literal, $send:ident $(, $wait:expr)?;)*
+    })*) => {
+        #[async_trait]
+        impl PeerCalls for GrpcPeerCalls {$($(
+            async fn $name(&self, address: &str, request: $request) -> Result<$response, PeerError> {
+                let wait = Duration::ZERO $(+ apply($wait, &request))?;
+                self.$send(address, node_methods::$name().path, request, wait).await
+            }
+        )*)*}
+    };
+}
+highwater_broker_core::with_peer_calls!(implement_calls);
 
 #[cfg(test)]
 mod tests {

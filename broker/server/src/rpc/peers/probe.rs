@@ -137,7 +137,7 @@ impl Dialer {
         let mut grpc = Grpc::new(channel);
         grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
         let request = Request::new(AnyMessage::new(GetFoundingStateRequest::default()));
-        let method = PathAndQuery::from_static(node_methods::GET_FOUNDING_STATE);
+        let method = PathAndQuery::from_static(node_methods::get_founding_state().path);
         let (metadata, body, _) = grpc.unary(request, method, RawCodec).await?.into_parts();
         let state = GetFoundingStateResponse::decode(body)
             .map_err(|error| Status::internal(error.to_string()))?;

@@ -266,7 +266,7 @@ impl Step {
             .filter(|it| matches!(&*it.kind, "unconsumed_events" | "unfinished_messages"));
         let readers: Vec<String> =
             readers.map(|it| format!("{} '{}'", it.resource, it.name)).collect();
-        let mut how = format!("{records} records");
+        let mut how = format!("{records} events");
         if !readers.is_empty() {
             how += &format!(", read by {}", readers.join(", "));
         }
@@ -275,7 +275,7 @@ impl Step {
         }
         let loss = Some(Loss {
             records_deleted: u64::try_from(records).ok(),
-            summary: format!("deletes all {records} records"),
+            summary: format!("deletes all {records} events"),
             is_destructive: true,
         });
         Self {

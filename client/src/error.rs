@@ -404,7 +404,7 @@ pub enum SendError {
         refusal: Refusal,
     },
     /// The record can never be sent: it is too large or malformed.
-    #[error("the record cannot be encoded: {source}")]
+    #[error("the event cannot be encoded: {source}")]
     InvalidRecord {
         /// The encoder's error.
         #[from]
@@ -414,7 +414,7 @@ pub enum SendError {
     #[error(transparent)]
     NotEncoded(#[from] EncodeError),
     /// The record is larger than the topic allows.
-    #[error("the record's {bytes} bytes exceed the limit of {bytes_max} (max.message.bytes)")]
+    #[error("the event's {bytes} bytes exceed the limit of {bytes_max} (max.message.bytes)")]
     TooLarge {
         /// Size of key, value and headers in bytes.
         bytes: usize,

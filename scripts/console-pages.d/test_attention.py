@@ -11,4 +11,4 @@ class AttentionTest(BrowserTest):
         page.locator("#attention").get_by_role("link", name="sorting").click()
         page.wait_for_url("**/queues/sorting")
         page = self.open("/topics/crates/delete")
-        shows(page, "loses 3 unfinished messages")
+        shows(page, "loses 3 unfinished events")

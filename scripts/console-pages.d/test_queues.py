@@ -63,7 +63,7 @@ class Queues(BrowserTest):
         wanted = {"lock": "30s", "max_deliveries": "3", "backoff": "5s"}
         until("the settings", lambda: wanted.items() <= status("labels")["config"].items())
 
-        click(page, "Messages")
+        click(page, "Events")
         click(page, "Next")
         expect(page.locator("tbody tr")).to_have_count(10)
         search(page, "key=job*")
@@ -72,9 +72,9 @@ class Queues(BrowserTest):
         expect(page.locator("tbody th")).to_have_text(["0:17"])
 
         click(page, "Purge…")
-        shows(page, "This discards 60 messages")
+        shows(page, "This discards 60 events")
         publish("parcels", [{"job": 60}])
-        click(page, "Purge 60 messages")
+        click(page, "Purge 60 events")
         shows(page, "The queue was purged.")
         self.assertEqual(take("labels", 1), [60])
 
@@ -121,7 +121,7 @@ class Queues(BrowserTest):
         create_queue("exports", 1, "--on-failure", "keep")
         take("exports", 1, "--reject")
         page = self.open("/queues/exports")
-        shows(page, "Stuck messages: 1")
+        shows(page, "Stuck events: 1")
         click(page, "Retry now")
         shows(page, "Ready again")
         self.assertEqual(take("exports", 1), [0])

@@ -155,7 +155,7 @@ pub enum BrokerError {
         why: String,
     },
     /// The records must be downloaded from the remote store before they can be read.
-    #[error("the record at offset {offset} has not been downloaded from remote storage yet")]
+    #[error("the event at offset {offset} has not been downloaded from remote storage yet")]
     NotCached {
         /// The offset of the read.
         offset: u64,
@@ -173,14 +173,14 @@ pub enum BrokerError {
         id: String,
     },
     /// The time of a schedule is too far in the future.
-    #[error("the time is beyond the horizon: a record can be scheduled at most 365 days ahead")]
+    #[error("the time is beyond the horizon: an event can be scheduled at most 365 days ahead")]
     BeyondHorizon {
         /// The latest time that was allowed, in milliseconds since the Unix epoch.
         latest_ms: i64,
     },
     /// The offset is outside the readable range of the log.
     #[error(
-        "offset {offset} is out of range: records {log_start_offset} to {high_watermark} (exclusive) can be read"
+        "offset {offset} is out of range: events {log_start_offset} to {high_watermark} (exclusive) can be read"
     )]
     OffsetOutOfRange {
         /// The requested offset.

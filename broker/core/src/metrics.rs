@@ -481,7 +481,7 @@ impl Metrics {
         );
         registry.register(
             "fetch_filtered_records",
-            "Records that were not sent because they do not match a gRPC consumer's filter",
+            "Events that were not sent because they do not match a gRPC consumer's filter",
             self.fetch_filtered_records.clone(),
         );
         registry.register(

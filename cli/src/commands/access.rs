@@ -127,7 +127,7 @@ pub(crate) async fn run_user(session: &Session, subcommand: User) -> Result<(), 
             session.with_timeout("removing a user", admin.remove_user(&name)).await?;
             output::notice(
                 "its schedules stay pending ('schedule cancel --created-by' cancels them), and queues \
-                 whose dead-letter topic it chose keep failed messages until that is set again",
+                 whose dead-letter topic it chose keep failed events until that is set again",
             );
             output::data(session.format(), &json!({"name": name, "deleted": true}))
         }

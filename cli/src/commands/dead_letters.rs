@@ -132,7 +132,7 @@ pub(super) async fn redrive(
         summary += &format!(", {republished} of them as new events");
     }
     if dismissed > 0 {
-        summary += &format!(", and closed {dismissed} whose jobs had been returned before");
+        summary += &format!(", and closed {dismissed} whose events had been returned before");
     }
     let view = RedriveView { reopened, republished, missing, lost, dismissed, expired, rejected };
     report(session, &view, &summary)?;

@@ -151,7 +151,7 @@ fn uncounted_summary(change: &Change) -> String {
             format!("changes queue '{queue}', which may lose an unknown number of events")
         }
         Change::SeekQueue { queue, .. } => {
-            format!("moves queue '{queue}', which skips or repeats messages")
+            format!("moves queue '{queue}', which skips or repeats events")
         }
         Change::ResetOffsets { group, topic, .. } => {
             format!("may skip an unknown number of events of topic '{topic}' for group '{group}'")

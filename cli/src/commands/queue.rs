@@ -85,19 +85,19 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
         Command::Retry(messages) => {
             let admin = session.connect().await?.admin();
             let retried = admin.retry_messages(&messages.name, selection(&messages));
-            let count = session.with_timeout("retrying messages", retried).await?;
-            let summary = format!("made {} ready again", output::count(count, "message"));
+            let count = session.with_timeout("retrying events", retried).await?;
+            let summary = format!("made {} ready again", output::count(count, "event"));
             report(session, &ChangedCountView { count }, &summary)
         }
         Command::Skip(messages) => {
             if messages.all {
-                let loss = format!("discards the stuck messages of queue '{}'", messages.name);
+                let loss = format!("discards the stuck events of queue '{}'", messages.name);
                 session.confirm(&loss)?;
             }
             let admin = session.connect().await?.admin();
             let skipped = admin.skip_messages(&messages.name, selection(&messages));
-            let count = session.with_timeout("skipping messages", skipped).await?;
-            let summary = format!("skipped {}", output::count(count, "message"));
+            let count = session.with_timeout("skipping events", skipped).await?;
+            let summary = format!("skipped {}", output::count(count, "event"));
             report(session, &ChangedCountView { count }, &summary)
         }
         Command::DeadLetters { name, letters } => {
@@ -171,7 +171,7 @@ async fn alter(
     let changes_filter = set.iter().map(|(key, _)| key).chain(&unset).any(|key| key == "filter");
     if discards_waiting && !changes_filter {
         return Err(Failure::usage("--discard-waiting applies only to a filter")
-            .hint("add --filter, or discard all waiting messages with 'broker-cli queue purge'"));
+            .hint("add --filter, or discard all waiting events with 'broker-cli queue purge'"));
     }
     let admin = session.connect().await?.admin();
     let update = QueueUpdate::preview(session, &admin, name, set, unset, discards_waiting).await?;
@@ -225,14 +225,14 @@ async fn browse(
     while let Some(selection) = next.take_if(|_| listed.len() < count) {
         let size = u32::try_from(count - listed.len()).unwrap_or(u32::MAX).min(PAGE_MESSAGES_MAX);
         let page = admin.browse_queue(selection.page_size(size));
-        let page = session.with_timeout("listing messages", page).await?;
+        let page = session.with_timeout("listing events", page).await?;
         let (messages, now_ms) = (page.messages.into_iter(), env::wall_ms());
         listed.extend(messages.map(|(it, value)| views::browsed_message(it, value, now_ms)));
         next = page.next;
     }
     output::show(session.format(), &listed, |listed| tables::browsed(listed))?;
     if next.is_some() {
-        notice(&format!("stopped after {}; -n raises the limit", output::count(count, "message")));
+        notice(&format!("stopped after {}; -n raises the limit", output::count(count, "event")));
         return Ok(());
     }
     session.with_timeout("looking for open transactions", warn_if_held_back(&admin, name)).await
@@ -258,7 +258,7 @@ async fn purge(session: &Session, name: &str, is_dry_run: bool) -> Result<(), Fa
     let admin = session.connect().await?.admin();
     let context = format!("purging '{name}'");
     let plan = session.with_timeout(&context, admin.plan_purge(name)).await?;
-    let planned = output::count(plan.count, "message");
+    let planned = output::count(plan.count, "event");
     if is_dry_run {
         let view = ChangedCountView { count: plan.count };
         return report(session, &view, &format!("would purge {planned}"));
@@ -266,7 +266,7 @@ async fn purge(session: &Session, name: &str, is_dry_run: bool) -> Result<(), Fa
     session.confirm(&format!("discards {planned} of queue '{name}'"))?;
     let purged = session.with_timeout(&context, admin.purge_queue(&plan)).await;
     let count = purged.map_err(|it| it.and_hint("some partitions may have been purged"))?;
-    let summary = format!("purged {}", output::count(count, "message"));
+    let summary = format!("purged {}", output::count(count, "event"));
     report(session, &ChangedCountView { count }, &summary)
 }
 
@@ -285,7 +285,7 @@ async fn stuck(session: &Session, filter: MessageFilter, count: usize) -> Result
     let (mut listed, mut missing) = (Vec::new(), BTreeSet::new());
     let mut next = Some(filter.page_size(page_size));
     while let Some(filter) = next.filter(|_| listed.len() < count) {
-        let page = session.with_timeout("listing messages", admin.unfinished_messages(filter));
+        let page = session.with_timeout("listing events", admin.unfinished_messages(filter));
         let (page, now_ms) = (page.await?, env::wall_ms());
         listed
             .extend(page.messages.into_iter().map(|message| views::stuck_message(message, now_ms)));

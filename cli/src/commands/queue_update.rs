@@ -36,9 +36,9 @@ impl Unmatched {
     }
 
     fn describe(self, queue: &str) -> String {
-        let counted = output::count(self.count, "waiting message");
+        let counted = output::count(self.count, "waiting event");
         let messages = match (self.count, self.is_partial) {
-            (0, true) => "an unknown number of waiting messages".to_owned(),
+            (0, true) => "an unknown number of waiting events".to_owned(),
             (_, true) => format!("at least {counted}"),
             (_, false) => counted,
         };

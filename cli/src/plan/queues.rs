@@ -74,7 +74,7 @@ impl Step {
             None => preview.is_complete.then_some(0),
         };
         let count = unfinished.map_or("an unknown number of".to_owned(), |count| count.to_string());
-        let how = format!("topic {}, {count} unfinished messages", queue.topic);
+        let how = format!("topic {}, {count} unfinished events", queue.topic);
         let action = Action::DeleteQueue(queue.name.clone());
         let step = Self::new(Change::Remove, format!("queue {}", queue.name), how, action);
         Self { preview: Some(preview), ..step }

@@ -97,7 +97,7 @@ fn prune_does_not_act_on_files_that_may_be_incomplete() {
     write(&cluster, "queues.yaml", "# queues: {mails: {topic: orders}}\n");
     write(&cluster, "staging/topics.yaml", "topics: {drafts: }\n");
     let pruned = cluster.cli(&["apply", "--prune", "--yes", &directory]);
-    assert_eq!(stdout(&pruned), "- topic orders  0 records\n");
+    assert_eq!(stdout(&pruned), "- topic orders  0 events\n");
     let warnings = stderr(&pruned);
     assert!(
         warnings.contains("may be truncated") && warnings.contains("is not read"),
@@ -125,7 +125,7 @@ fn new_filter_keeps_waiting_messages_unless_they_are_discarded() {
     assert!(published.status.success(), "{}", stderr(&published));
 
     let planned = step(&["--plan"], "resize");
-    assert!(planned["how"].as_str().unwrap().contains("keeps 2 waiting messages"), "{planned}");
+    assert!(planned["how"].as_str().unwrap().contains("keeps 2 waiting events"), "{planned}");
     assert_eq!(step(&["--yes"], "resize"), planned);
     assert_eq!(waiting().matches("\"offset\"").count(), 2);
 

@@ -171,11 +171,11 @@ fn changes_to_a_topic_name_the_queues_and_schedules_that_they_affect() {
     );
     fs::write(&file, "prune: {topics: [orders]}").unwrap();
     let pruned = cluster.json(&["apply", "--plan", "-o", "json", file.to_str().unwrap()])[0].take();
-    assert_eq!(pruned["how"], "8 records, read by queue 'charges'; 1 pending schedule will fail");
+    assert_eq!(pruned["how"], "8 events, read by queue 'charges'; 1 pending schedule will fail");
     assert_eq!(pruned["preview"]["losses"][0]["count"], 8);
     for (command, warnings) in [
-        ("topic trim orders -p 0 --to 5 --yes", &["'charges' loses 3 unfinished messages"][..]),
-        ("topic alter orders --partitions 2", &["'charges' can deliver a key's messages out of"]),
+        ("topic trim orders -p 0 --to 5 --yes", &["'charges' loses 3 unfinished events"][..]),
+        ("topic alter orders --partitions 2", &["'charges' can deliver a key's events out of"]),
         ("topic delete charges.dead-letter --yes", &["'charges' loses 0 waiting dead letters"]),
         ("topic delete orders --yes", &["'charges' loses", "1 pending schedule will fail"]),
     ] {

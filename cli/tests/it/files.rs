@@ -54,7 +54,7 @@ fn apply_makes_the_cluster_match_the_file_and_is_idempotent() {
     insta::assert_snapshot!(stdout(&plan), @r"
     ~ topic orders     partitions: 3 -> 4, retention.ms: 1000 (1s) -> 604800000 (7d)
     - user billing     may publish topic orders     only with --prune
-    - topic bills-old  2 records     only with --prune
+    - topic bills-old  2 events     only with --prune
     ");
     cluster.run_ok(&["apply", path]);
     let remaining = cluster.cli(&["apply", "--plan", path]);

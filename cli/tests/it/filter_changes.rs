@@ -34,9 +34,9 @@ fn drain(cluster: &Cluster) -> Vec<String> {
 #[test]
 fn new_filter_keeps_waiting_messages_through_further_changes_and_a_restore() {
     let cluster = start(&["--retention", "acknowledged"], "a:1\nb:2\n");
-    assert_reports(&cluster, "queue alter jobs --filter key=a", "keeps 1 waiting message ");
+    assert_reports(&cluster, "queue alter jobs --filter key=a", "keeps 1 waiting event ");
     publish(&cluster, "a:3\nb:4\n");
-    assert_reports(&cluster, "queue alter jobs --filter key=typo -y", "keeps 3 waiting messages");
+    assert_reports(&cluster, "queue alter jobs --filter key=typo -y", "keeps 3 waiting events");
     run(&cluster, "queue alter jobs --filter key=c", 0);
     run(&cluster, "topic alter orders --partitions 2", 0);
     publish(&cluster, "a:5\nc:6\n");
@@ -59,7 +59,7 @@ fn discarding_takes_a_flag_and_shows_the_count() {
     run(&cluster, "queue alter jobs --discard-waiting --lock 5s", 2);
     run(&cluster, "queue alter jobs --filter key=a", 0);
     let discard = "queue alter jobs --filter key=a --discard-waiting";
-    assert_reports(&cluster, discard, "discards 2 waiting messages");
+    assert_reports(&cluster, discard, "discards 2 waiting events");
     assert_eq!(drain(&cluster), ["1"]);
 }
 
@@ -71,7 +71,7 @@ fn cluster_that_cannot_keep_messages_changes_nothing() {
     run(&cluster, "queue create jobs --topic orders", 0);
     publish(&cluster, "a:1\nb:2\n");
     let rejected = run(&cluster, "queue alter jobs --filter key=a -y", 1);
-    for part in ["1 waiting message ", "--discard-waiting", "cluster finalize"] {
+    for part in ["1 waiting event ", "--discard-waiting", "cluster finalize"] {
         assert!(rejected.contains(part), "{rejected}");
     }
     run(&cluster, "queue alter jobs --filter key!=c", 0);
@@ -87,9 +87,9 @@ fn other_losses_are_counted_and_scripts_continue() {
     run(&cluster, "group reset-offsets billing --topic orders --to 1 --execute", 0);
     for (command, text) in [
         ("group reset-offsets billing --to end --execute", "skips 4 events"),
-        ("queue alter jobs --on-failure drop", "drops 1 failing message "),
+        ("queue alter jobs --on-failure drop", "drops 1 failing event "),
         ("queue create all --topic orders --from end --retention acknowledged", "deletes 2 events"),
-        ("queue seek jobs --to end -y", "skips 3 unfinished messages"),
+        ("queue seek jobs --to end -y", "skips 3 unfinished events"),
     ] {
         assert_reports(&cluster, command, text);
     }

@@ -65,12 +65,12 @@ fn queue_without_workers_needs_attention_in_a_healthy_cluster() {
     cluster.run_ok(&["queue", "create", "jobs", "--topic", "orders"]);
     assert!(cluster.produce(&["produce", "orders"], b"a\nb\n").status.success());
     let expected = "healthy\nneeds attention\n\
-        - queue 'jobs' has no workers for 2 ready messages (broker-cli queue describe jobs)\n";
+        - queue 'jobs' has no workers for 2 ready events (broker-cli queue describe jobs)\n";
     let health = || cluster.run_ok(&["cluster", "health"]);
     assert!((0..1_000).any(|_| health() == expected), "{}", health());
     let report = cluster.json(&["cluster", "health", "-o", "json"]);
     assert_eq!(report["healthy"], true);
     assert_eq!(report["attention"]["findings"][0]["kind"], "queue_without_workers");
     let deleted = cluster.cli(&["queue", "delete", "jobs", "--yes"]);
-    assert!(stderr(&deleted).contains("loses 2 unfinished messages"), "{}", stderr(&deleted));
+    assert!(stderr(&deleted).contains("loses 2 unfinished events"), "{}", stderr(&deleted));
 }

@@ -156,7 +156,7 @@ fn dry_run_rejects_what_the_producer_would() {
     let cluster = Cluster::start();
     cluster.run_ok(&["topic", "create", "orders", "-c", "max.message.bytes=2000"]);
     let input = format!("small\n{}\n", "x".repeat(2_001));
-    for (partition, expected) in [("0", "line 2: the record's 2001 bytes"), ("1", "no partition 1")]
+    for (partition, expected) in [("0", "line 2: the event's 2001 bytes"), ("1", "no partition 1")]
     {
         let output =
             cluster.produce(&["produce", "orders", "--dry-run", "-p", partition], input.as_bytes());

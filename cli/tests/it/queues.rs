@@ -112,7 +112,7 @@ fn queue_is_created_described_altered_and_deleted() {
         ("queue retry jobs", 2, "--all"),
         ("queue seek jobs --to start", 2, "--yes"),
         ("queue skip jobs --all", 2, "--yes"),
-        ("queue purge jobs", 2, "discards 2 messages"),
+        ("queue purge jobs", 2, "discards 2 events"),
         ("queue messages jobs --filter json.a>", 2, "filter"),
         ("queue delete jobs", 2, "--yes"),
         ("consume --queue missing", 3, "queue list"),
@@ -205,7 +205,7 @@ fn stuck_messages_are_listed_with_their_keys_escaped() {
     consume(&cluster, "jobs", &["--reject"]);
     let table = cluster.run_ok(&["queue", "stuck", "jobs", "-n", "1"]);
     assert!(table.lines().count() == 2 && table.contains(r"\u001b[2J"), "{table}");
-    assert!(cluster.run_ok(&["queue", "describe", "jobs"]).contains("2 stuck messages"));
+    assert!(cluster.run_ok(&["queue", "describe", "jobs"]).contains("2 stuck events"));
     assert_eq!(cluster.json(&["queue", "skip", "jobs", "--all", "-y", "-o", "json"])["count"], 2);
 }
 
@@ -279,7 +279,7 @@ prune: {topics: ['*'], queues: ['*']}
     cluster.run_ok(&["queue", "create", "old", "--topic", "orders", "--on-failure", "drop"]);
     assert_eq!(
         apply(&["--prune", "--yes"], &FILE.replace("lock: 120s", "lock: , max_deliveries: 3"), 0),
-        "~ queue jobs lock: 2m -> 30s, max_deliveries: 10 -> 3 - queue old topic orders, 0 unfinished messages"
+        "~ queue jobs lock: 2m -> 30s, max_deliveries: 10 -> 3 - queue old topic orders, 0 unfinished events"
     );
     let explain = ["auth", "explain", "payments", "read", "queue", "jobs", "-o", "json"];
     assert_eq!(cluster.json(&explain)["is_allowed"], true);

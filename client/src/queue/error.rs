@@ -42,7 +42,7 @@ pub enum QueueError {
     },
     /// A settlement was not confirmed, so its message may be delivered again. The reason is
     /// [`STALE_RECEIPT`](reason::STALE_RECEIPT) if the lock was lost.
-    #[error("the message was not settled: {refusal}")]
+    #[error("the event was not settled: {refusal}")]
     NotSettled {
         /// The cause.
         refusal: Refusal,

@@ -43,10 +43,10 @@ impl ReadLimits {
     pub fn new(metrics: &Arc<Metrics>) -> Self {
         Self {
             pages: MemoryBudget::new("memory for pages", 128 << 20, metrics),
-            forwarded: MemoryBudget::new("memory for forwarded records", 128 << 20, metrics),
-            records: MemoryBudget::new("memory for decoded records", 256 << 20, metrics),
+            forwarded: MemoryBudget::new("memory for forwarded events", 128 << 20, metrics),
+            records: MemoryBudget::new("memory for decoded events", 256 << 20, metrics),
             schema_json: MemoryBudget::new("memory for schema decoding", 128 << 20, metrics),
-            json: MemoryBudget::new("memory for records as JSON", 128 << 20, metrics),
+            json: MemoryBudget::new("memory for events as JSON", 128 << 20, metrics),
             threads: FairLimit::new(16 * cores(), 2 * cores()),
         }
     }

@@ -32,7 +32,7 @@ pub enum ConditionError {
     },
     /// The idempotency key belongs to a different batch.
     #[error(
-        "the idempotency key was first used with a record count of {original_records}, not {records}; use a new key"
+        "the idempotency key was first used with an event count of {original_records}, not {records}; use a new key"
     )]
     IdReused {
         /// The number of records in this batch.
@@ -42,7 +42,7 @@ pub enum ConditionError {
     },
     /// The records of a batch with an expected offset or a fence belong to different partitions.
     #[error(
-        "the records belong to partitions {0} and {1}, but an expected offset or a fence applies to one; specify a partition"
+        "the events belong to partitions {0} and {1}, but an expected offset or a fence applies to one; specify a partition"
     )]
     SeveralPartitions(u32, u32),
     /// The idempotency key belongs to an HTTP request with other contents.

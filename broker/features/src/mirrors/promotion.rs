@@ -274,7 +274,7 @@ fn compare(topics: &[&LocalTopic], baseline: &Watermarks, current: &Watermarks) 
                 Some((before, now)) if before == now => {}
                 Some((before, now)) if before.offset < now.offset => {
                     return Some(Verdict::Refuse(format!(
-                        "partition {index} of topic '{name}' still receives records at the source; stop its producers first"
+                        "partition {index} of topic '{name}' still receives events at the source; stop its producers first"
                     )));
                 }
                 _ => {

@@ -379,7 +379,7 @@ impl<'a> Check<'a> {
                 && topics.get(*name).is_some_and(|it| !it.is_switched())
         })?;
         let predicate = format!(
-            "keeps its dead letters in '{name}', which stays read-only, so failed jobs are stuck; \
+            "keeps its dead letters in '{name}', which stays read-only, so failed events are stuck; \
              switch that topic too, and then run 'broker-cli queue retry' for any that are"
         );
         Some(Kind::Note.about(TOPIC, &topic.view.name, predicate))

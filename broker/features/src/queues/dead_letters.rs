@@ -262,7 +262,7 @@ async fn prepare(
             queue = queue.name,
             why,
             count,
-            "failed messages are stuck, not dead-lettered"
+            "failed events are stuck, not dead-lettered"
         );
         leader.deps().metrics.denied(denied.right.name());
         return Ok(RelayResult::Denied { offsets: candidates, why });

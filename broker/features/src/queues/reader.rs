@@ -84,7 +84,7 @@ pub(super) fn offset_of(record: &RecordView) -> u64 {
 }
 
 pub(super) fn unreadable(offset: u64, error: &BatchError) -> BrokerError {
-    BrokerError::Internal(format!("the record at offset {offset} cannot be read: {error}"))
+    BrokerError::Internal(format!("the event at offset {offset} cannot be read: {error}"))
 }
 
 impl Reader {

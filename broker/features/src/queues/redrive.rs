@@ -84,7 +84,7 @@ impl QueuePartition {
                 late.into_iter().for_each(|(index, _)| outcomes[index] = Outcome::Stale);
             }
             Err(_) => {
-                let why = "cannot close the dead letters of messages that were acknowledged late";
+                let why = "cannot close the dead letters of events that were acknowledged late";
                 return Err(BrokerError::OutcomeUnknown { why });
             }
         }
@@ -431,7 +431,7 @@ impl Pass<'_> {
                     return Err(self.source.call(|queue| queue.too_many_unacknowledged()).await?);
                 }
                 Reopening::Busy => {
-                    let why = format!("the state of the message at offset {job} is changing");
+                    let why = format!("the state of the event at offset {job} is changing");
                     return Err(BrokerError::NotReady { why });
                 }
             }

@@ -167,7 +167,7 @@ impl StateMachine for Shard {
                 shard.context.metrics.count_schedules(&changes.counts);
                 if let Some((topic, why)) = changes.failure {
                     let count = changes.counts.failed;
-                    tracing::warn!(topic, why, count, "scheduled records cannot be published");
+                    tracing::warn!(topic, why, count, "scheduled events cannot be published");
                 }
             });
         }

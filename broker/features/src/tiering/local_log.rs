@@ -50,7 +50,7 @@ pub(super) fn build_object(
     let compacted_to = handle.shared.reader.compacted.end_offset();
     if offsets.start < compacted_to {
         return Err(TieringError::Blocked(format!(
-            "the records before offset {compacted_to} were compacted and cannot be uploaded; trim \
+            "the events before offset {compacted_to} were compacted and cannot be uploaded; trim \
              them, or turn remote.storage.enable off"
         )));
     }

@@ -361,7 +361,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "mirrors.sync_interval_ms",
-        "How often new topics, settings, committed offsets and schemas are copied. Records are \
+        "How often new topics, settings, committed offsets and schemas are copied. Events are \
          copied continuously.",
     ),
     (

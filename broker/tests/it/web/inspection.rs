@@ -79,7 +79,7 @@ async fn preview_counts_what_each_feature_loses() {
     assert_eq!(json!(native), site.page_of(ORDERS).await);
     let lower = json!({ "config": { "retention.ms": "1s" } });
     let refused = site.send_json("PATCH", "/v1/topics/orders", &lower).await;
-    assert!(refused.body.contains("loses 5 unfinished messages"), "{refused:?}");
+    assert!(refused.body.contains("loses 5 unfinished events"), "{refused:?}");
     for query in ["before=2:0", "before=0:-1", "before=0:1,0:2", "before=", "retention_ms=soon"] {
         let response = site.send_request("GET", &format!("{ORDERS}?{query}"), "", "").await;
         assert_eq!(response.code, 400, "{query}");

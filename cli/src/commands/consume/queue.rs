@@ -129,7 +129,7 @@ impl Printer<'_> {
                 }
                 chunk = chunks.next() => chunk,
                 () = tokio::time::sleep(self.wait_max), if !self.consume.follow => {
-                    let message = "the queue is not empty, but delivers no messages";
+                    let message = "the queue is not empty, but delivers no events";
                     return Err(Failure::new(Exit::TimedOut, message)
                         .hint("if its topic is tiered, run 'broker-cli remote check'"));
                 }

@@ -88,7 +88,7 @@ fn advice(view: &QueueDescriptionView) -> String {
     if any(|it| it.counts.stuck.max(it.counts.dead_lettering) > Some(0))
         || any(|it| it.blocking_offset.is_some() && !is_blocked_by_transaction(it))
     {
-        text += &format!("To list the unfinished messages: broker-cli queue stuck {name}\n");
+        text += &format!("To list the unfinished events: broker-cli queue stuck {name}\n");
     }
     if any(|it| it.counts.waiting_dead_letters > Some(0)) {
         text +=
@@ -129,16 +129,16 @@ fn notes(view: &QueuePartitionView) -> Vec<String> {
             None => format!("is held back by offset {offset}"),
         }),
         positive(view.counts.stuck)
-            .map(|count| format!("has {}", output::count(count, "stuck message"))),
+            .map(|count| format!("has {}", output::count(count, "stuck event"))),
         positive(view.counts.dead_lettering).map(|count| {
-            format!("is copying {} to the dead-letter topic", output::count(count, "message"))
+            format!("is copying {} to the dead-letter topic", output::count(count, "event"))
         }),
         positive(view.counts.dropped)
-            .map(|count| format!("has dropped {}", output::count(count, "failed message"))),
+            .map(|count| format!("has dropped {}", output::count(count, "failed event"))),
         positive(view.counts.dead_lettered)
             .map(|count| format!("has written {} so far", output::count(count, "dead letter"))),
         positive(view.counts.purged)
-            .map(|count| format!("has had {} purged", output::count(count, "message"))),
+            .map(|count| format!("has had {} purged", output::count(count, "event"))),
         positive(view.counts.filtered)
             .map(|count| format!("has filtered out {}", output::count(count, "event"))),
         positive(view.counts.unexamined).map(|count| {

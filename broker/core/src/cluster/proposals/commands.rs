@@ -309,7 +309,7 @@ impl Node {
             tracing::warn!(
                 topic = name,
                 queue = queue.name,
-                "with more partitions, the queue can deliver a key's messages out of order"
+                "with more partitions, the queue can deliver a key's events out of order"
             );
         }
         self.wait_for_leaders(name).await
@@ -457,7 +457,7 @@ pub fn check_partitions(topic: &TopicView, requested: u32) -> Result<u32, Broker
     let current = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
     requested.checked_sub(current).ok_or_else(|| {
         Argument::Partitions.error(format!(
-            "topic '{}' has {current} partitions; the count cannot be reduced, because records would be lost",
+            "topic '{}' has {current} partitions; the count cannot be reduced, because events would be lost",
             topic.name
         ))
     })

@@ -77,13 +77,13 @@ static KEYS: [Key; 11] = [
         name: COPY_RECORDS,
         default: "true",
         kind: Kind::Boolean,
-        description: "Whether a dead letter contains the key, value and headers of its record.",
+        description: "Whether a dead letter contains the key, value and headers of its event.",
     },
     Key {
         name: DEAD_LETTER_TOPIC,
         default: "",
         kind: Kind::Topic,
-        description: "Topic for rejected records and those without deliveries left; if empty, they are dropped.",
+        description: "Topic for rejected events and those without deliveries left; if empty, they are dropped.",
     },
     Key {
         name: OFFSET_RESET,
@@ -95,7 +95,7 @@ static KEYS: [Key; 11] = [
         name: DELIVERY_LIMIT,
         default: "5",
         kind: Kind::Number(1..=i16::MAX as u32),
-        description: "How often a record is delivered at most.",
+        description: "How often an event is delivered at most.",
     },
     Key {
         name: HEARTBEAT_INTERVAL,
@@ -107,19 +107,19 @@ static KEYS: [Key; 11] = [
         name: ISOLATION_LEVEL,
         default: READ_UNCOMMITTED,
         kind: Kind::Isolation,
-        description: "Whether records of open and aborted transactions are delivered.",
+        description: "Whether events of open and aborted transactions are delivered.",
     },
     Key {
         name: RECORD_LOCKS,
         default: "2000",
         kind: Kind::Number(1..=10_000),
-        description: "Most records of a partition that are delivered and not yet acknowledged.",
+        description: "Most events of a partition that are delivered and not yet acknowledged.",
     },
     Key {
         name: LOCK_DURATION,
         default: "30000",
         kind: Kind::Number(100..=3_600_000),
-        description: "How long a member holds a record before it is delivered again.",
+        description: "How long a member holds an event before it is delivered again.",
     },
     Key {
         name: SESSION_TIMEOUT,

@@ -80,7 +80,7 @@ pub(super) const KEYS: &[KafkaKey] = &[
     without_default(
         MIN_INSYNC_REPLICAS,
         int(1),
-        "Replicas that must have a record before it is acknowledged; a majority always does.",
+        "Replicas that must have an event before it is acknowledged; a majority always does.",
     ),
     key("preallocate", Kind::Boolean, "false"),
     KafkaKey {
@@ -100,7 +100,7 @@ pub(super) const KEYS: &[KafkaKey] = &[
     KafkaKey {
         rejected: Some((
             "true",
-            "a replica that lacks acknowledged records is never elected leader",
+            "a replica that lacks acknowledged events is never elected leader",
         )),
         ..key("unclean.leader.election.enable", Kind::Boolean, "false")
     },

@@ -37,7 +37,7 @@ pub fn check_replicas(config: &BTreeMap<String, String>, replicas: u32) -> Resul
         Some(required) if required > majority.max(2) => Err(invalid(
             MIN_INSYNC_REPLICAS,
             format!(
-                "a record is acknowledged by a majority, which is {majority} of {replicas} replicas; \
+                "an event is acknowledged by a majority, which is {majority} of {replicas} replicas; \
                  lower the value, or use {} replicas",
                 required.saturating_mul(2) - 1
             ),

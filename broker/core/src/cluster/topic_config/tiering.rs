@@ -123,7 +123,7 @@ pub(crate) fn check_tiering_change(
     }
     if is_true(current, ENABLE) && !is_enabled && !is_true(changed, DELETE_ON_DISABLE) {
         let why = format!(
-            "turning it off deletes the records that are only in the store; also set \
+            "turning it off deletes the events that are only in the store; also set \
              {DELETE_ON_DISABLE}=true, or keep them and stop uploading with {COPY_DISABLE}=true"
         );
         return Err(invalid(ENABLE, why));

@@ -63,7 +63,7 @@ impl KeptFilters {
             return Ok(Self(kept));
         }
         Err(invalid(format!(
-            "a queue can keep the messages of at most {KEPT_FILTERS_MAX} earlier filters; let \
+            "a queue can keep the events of at most {KEPT_FILTERS_MAX} earlier filters; let \
              workers finish them, or discard them"
         )))
     }

@@ -153,7 +153,7 @@ pub(crate) enum PassError {
     Batch { base_offset: u64, source: BatchError },
     #[error(transparent)]
     Marker(#[from] MalformedEntry),
-    #[error("the disk has no room for the retained records of one segment")]
+    #[error("the disk has no room for the retained events of one segment")]
     NoRoom,
     #[error("the replica or its settings changed during the pass")]
     Outdated,

@@ -237,7 +237,7 @@ impl PartitionCopy {
             // A replica that was built from a compacted log may have no batch of an epoch.
             Ok(Some(found)) if found.epoch < epoch && self.delete_retention_ms.is_none() => {
                 self.fail(format!(
-                    "the source's log was truncated: it lost the records of leader epoch {epoch}"
+                    "the source's log was truncated: it lost the events of leader epoch {epoch}"
                 ));
             }
             // Highwater before feature level 6 cannot look up epochs.
@@ -292,7 +292,7 @@ impl PartitionCopy {
                 "the source's log differs from the copy at offset {offset}, so the source was rolled back"
             )),
             Outcome::Unreplaced(offset) => self.fail(format!(
-                "the source's log differs from the copy at offset {offset}, and no later record has that key, so the source was rolled back or has purged tombstones that the copy lacks"
+                "the source's log differs from the copy at offset {offset}, and no later event has that key, so the source was rolled back or has purged tombstones that the copy lacks"
             )),
         }
     }
@@ -445,7 +445,7 @@ impl PartitionCopy {
                 };
             if may_miss_tombstones && (is_incomplete || offsets.start > reached) {
                 self.fail(format!(
-                    "the source has compacted records from offset {reached} on while the copy was behind for longer than delete.retention.ms, so tombstones may be missing"
+                    "the source has compacted events from offset {reached} on while the copy was behind for longer than delete.retention.ms, so tombstones may be missing"
                 ));
                 break;
             }
@@ -528,7 +528,7 @@ impl PartitionCopy {
         self.starved_since_ms = is_starved.then(|| self.starved_since_ms.unwrap_or(now_ms));
         if self.starved_since_ms.is_some_and(|since_ms| now_ms - since_ms > STARVED_MS_MAX) {
             self.progress.problem = Some(format!(
-                "the source sends no records from offset {} on: check its quotas, or publish a record there if compaction has removed the last ones",
+                "the source sends no events from offset {} on: check its quotas, or publish an event there if compaction has removed the last ones",
                 self.fetch_offset()
             ));
         }

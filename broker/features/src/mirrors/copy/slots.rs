@@ -141,7 +141,7 @@ impl Slot {
             Ok(Some(tail)) => self.update(context, now, |copy| copy.on_tail(tail)),
             Ok(None) => (self.stage, self.retry_at) = (Stage::Closed, now + WRITE_BACKOFF),
             Err(error) => self.update(context, now, |copy| {
-                copy.on_error(format!("cannot read the copy's last records: {error}"));
+                copy.on_error(format!("cannot read the copy's last events: {error}"));
             }),
         }
     }

@@ -116,7 +116,7 @@ impl Queue {
 
     pub(in crate::queues) fn too_many_unacknowledged(&self) -> BrokerError {
         BrokerError::Overloaded {
-            what: "the number of unacknowledged messages in the partition",
+            what: "the number of unacknowledged events in the partition",
             limit: format!(
                 "{} (unacked_max); let workers finish some, or skip them",
                 self.definition.settings.unacked_max

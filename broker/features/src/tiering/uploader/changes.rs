@@ -116,7 +116,7 @@ impl Uploader {
         }
         let Some(mut manifest) = adopted.or_else(|| recovered.adopt(Manifest::default())) else {
             return Err(TieringError::Blocked(format!(
-                "the partition was recovered, but no manifest in {} has all records before offset \
+                "the partition was recovered, but no manifest in {} has all events before offset \
                  {}; restore them, or trim the partition to that offset",
                 self.directory.path, pointer.local_start_offset
             )));

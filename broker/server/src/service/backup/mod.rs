@@ -112,7 +112,7 @@ impl BackupService {
             }
             let aborted = move || {
                 handle.aborted_transactions(stable..end, &later).map_err(|error| {
-                    BrokerError::NotReady { why: format!("cannot list aborted records: {error}") }
+                    BrokerError::NotReady { why: format!("cannot list aborted events: {error}") }
                 })
             };
             uncommitted =

@@ -207,7 +207,7 @@ impl DeadLetterService {
         let Outcome { reopened, republished, dismissed, .. } = total;
         let result = match request.action() {
             DeadLetterAction::Dismiss => format!("closed {dismissed} dead letters"),
-            _ => format!("reopened {reopened} messages and republished {republished}"),
+            _ => format!("reopened {reopened} events and republished {republished}"),
         };
         if !is_list {
             self.statistics_cache.invalidate(&*self.clock);

@@ -137,7 +137,7 @@ impl InspectionService {
     }
 
     fn order_losses(&self, principal: &Principal, topic: &TopicView) -> Vec<Finding> {
-        let predicate = "can deliver a key's messages out of order or at the same time, unless \
+        let predicate = "can deliver a key's events out of order or at the same time, unless \
                          publishers are stopped and it is drained before partitions are added";
         let queues = self.visible_queues(principal, topic);
         let ordered = queues.iter().filter(|queue| queue.settings.order != QueueOrder::None);

@@ -195,7 +195,7 @@ impl MirrorService {
         }
         if !source.kept.is_empty() {
             check_feature_level(
-                "keeping waiting messages",
+                "keeping waiting events",
                 feature_level::KEPT_FILTERS,
                 view.feature_level,
             )?;

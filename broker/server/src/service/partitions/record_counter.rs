@@ -66,7 +66,7 @@ pub(in crate::service) async fn count_with_deferred<T: Send + 'static>(
     clock: &dyn Clock,
     count: impl FnOnce() -> Result<(T, Vec<DeferredBatch>), BrokerError> + Clone + Send + 'static,
 ) -> Result<T, BrokerError> {
-    const WHAT: &str = "counting records";
+    const WHAT: &str = "counting events";
     let (mut counted, mut deferred) = run_blocking(tasks, WHAT, count.clone()).await?;
     let deadline = clock.monotonic() + DEFERRED_WAIT_MAX;
     while !deferred.is_empty() {

@@ -347,8 +347,8 @@ fn combine(outcomes: Vec<BatchResult>, count: impl FnOnce(&BrokerError)) -> Batc
         return Err(error);
     }
     let why = match error.reason() {
-        "DISK_FULL" => "some partitions accepted their records, and the disk of another is full",
-        _ => "some partitions accepted their records and others failed",
+        "DISK_FULL" => "some partitions accepted their events, and the disk of another is full",
+        _ => "some partitions accepted their events and others failed",
     };
     Err(BrokerError::OutcomeUnknown { why }.into())
 }

@@ -138,7 +138,7 @@ fn validate_batches(
             BatchError::InvalidField {
                 field: "base offset",
                 value: header.base_offset,
-                problem: "it overlaps the preceding records or is out of range",
+                problem: "it overlaps the preceding events or is out of range",
             },
         )?;
         validated.push((batch, header));

@@ -227,10 +227,10 @@ impl QueueService {
         let mut change = describe_change(&before.settings, &after.settings);
         match &kept {
             Some(Kept::Keep(_)) if before.settings.filter != after.settings.filter => {
-                change += ", keeping waiting messages"
+                change += ", keeping waiting events"
             }
             Some(Kept::Replace(_)) if change.is_empty() && !before.kept_filters.is_empty() => {
-                change += "discarded the kept messages";
+                change += "discarded the kept events";
             }
             _ => {}
         }

@@ -54,11 +54,7 @@ impl QueueService {
             Waiting::Keep if loses_nothing && level < feature_level::KEPT_FILTERS => Ok(None),
             // An unchanged filter needs the offsets too, in case another request changes it first.
             Waiting::Keep => {
-                check_feature_level(
-                    "keeping waiting messages",
-                    feature_level::KEPT_FILTERS,
-                    level,
-                )?;
+                check_feature_level("keeping waiting events", feature_level::KEPT_FILTERS, level)?;
                 Ok(Some(Kept::Keep(self.waiting_offsets(before).await?)))
             }
         }
@@ -103,7 +99,7 @@ impl QueueService {
         let queue = self.latest_queue(&name, 0).await?;
         self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&queue.topic))?;
         check_feature_level(
-            "keeping waiting messages",
+            "keeping waiting events",
             feature_level::KEPT_FILTERS,
             node.feature_level(),
         )?;

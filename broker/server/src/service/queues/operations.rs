@@ -26,7 +26,7 @@ pub(super) fn parse_selection(selection: &v1::QueueSelection) -> Result<Selectio
             let offsets = offsets.iter().map(|offset| parse_offset("offsets", *offset));
             offsets.collect::<Result<_, _>>().map(Selection::Offsets)
         }
-        _ => Err(invalid("selection", "specify either offsets or all stuck messages")),
+        _ => Err(invalid("selection", "specify either offsets or all stuck events")),
     }
 }
 
@@ -133,7 +133,7 @@ impl QueueService {
         let responses: Vec<_> =
             self.call_partitions(&queue, partitions, &request).try_collect().await?;
         let changed = responses.iter().map(|response| response.changed).sum();
-        let change = format!("{verb} {changed} messages ({which})");
+        let change = format!("{verb} {changed} events ({which})");
         self.audit_queue(principal, Operation::ALTER, name, change);
         Ok(changed)
     }

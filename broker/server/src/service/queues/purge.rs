@@ -54,7 +54,7 @@ impl QueueService {
         }
         if !validate_only {
             let rest = failure.as_ref().map(|it| format!(", and failed: {it}")).unwrap_or_default();
-            let change = format!("purged {} messages{rest}", purged.count);
+            let change = format!("purged {} events{rest}", purged.count);
             self.audit_queue(principal, Operation::ALTER, &name, change);
         }
         failure.map_or(Ok(purged), Err)

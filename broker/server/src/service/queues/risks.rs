@@ -34,10 +34,10 @@ impl Risk {
     /// Describes the loss for the log, as a predicate.
     pub(in crate::service) fn effect(self) -> &'static str {
         match self {
-            Self::PassesOver => "passes over waiting messages",
+            Self::PassesOver => "passes over waiting events",
             Self::DeletesFinished => "deletes finished events",
-            Self::ReleasesUnfinished => "stops holding unfinished messages",
-            Self::Drops { .. } => "may drop failing messages",
+            Self::ReleasesUnfinished => "stops holding unfinished events",
+            Self::Drops { .. } => "may drop failing events",
             Self::AbandonsLetters => "leaves waiting dead letters behind",
         }
     }

@@ -163,7 +163,7 @@ impl ShareService {
                 seek(position::At::Start(position::Start {})).await.map(drop)
             }
             moved => moved.map(|_| {
-                skipped.log_loss(&queue.name, "a reset of a share group skips unfinished messages");
+                skipped.log_loss(&queue.name, "a reset of a share group skips unfinished events");
             }),
         }
     }

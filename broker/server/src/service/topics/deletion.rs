@@ -144,7 +144,7 @@ impl TopicService {
         let position = request.to.as_ref().filter(|position| position.at.is_some());
         let position = position.ok_or_else(|| BrokerError::InvalidArgument {
             field: "to".to_owned(),
-            why: "specify the first record to keep".to_owned(),
+            why: "specify the first event to keep".to_owned(),
         })?;
         let (topic, handle) = self.node.route(&request.name, "", request.partition)?;
         self.node.confirm_writable(&topic.name).await?;
@@ -163,7 +163,7 @@ pub(in crate::service) fn check_trimmable(topic: &cluster::TopicView) -> Result<
         return Err(BrokerError::InvalidArgument {
             field: "name".to_owned(),
             why: format!(
-                "'{}' is compacted and keeps the last record of each key; publish tombstones (keys without a value) instead",
+                "'{}' is compacted and keeps the last event of each key; publish tombstones (keys without a value) instead",
                 topic.name
             ),
         });

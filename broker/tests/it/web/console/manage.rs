@@ -253,8 +253,8 @@ async fn changes_to_a_topic_name_its_queues_and_schedules() {
     site.send_request("POST", "/v1/topics/orders/events?delay=1h", "", "later").await;
     let grow = serde_json::json!({ "partitions": 2 });
     for (page, warning) in [
-        (site.question("/topics/orders/trim", "before=2").await, "loses 1 unfinished message."),
-        (site.page("/topics/orders/delete").await, "loses 2 unfinished messages"),
+        (site.question("/topics/orders/trim", "before=2").await, "loses 1 unfinished event."),
+        (site.page("/topics/orders/delete").await, "loses 2 unfinished events"),
         (site.page("/topics/orders/delete").await, "1 pending schedule will fail"),
         (site.question("/topics/orders/partitions", "partitions=2").await, "out of order"),
         (site.send_json("PATCH", "/v1/topics/orders", &grow).await.body, "out of order"),

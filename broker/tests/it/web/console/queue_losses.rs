@@ -25,8 +25,7 @@ async fn console_counts_unmatched_messages_and_offers_to_keep_them() {
     let id = queue.get().await.unwrap().queue.unwrap().id;
     let form = |filter: &str| format!("queue_id={id}&filter=key%3D{filter}");
     let question = text(&site.send_request("POST", SETTINGS, "", &form("x")).await.body);
-    for part in ["does not match 2 waiting messages", "Save and keep them", "Save and discard them"]
-    {
+    for part in ["does not match 2 waiting events", "Save and keep them", "Save and discard them"] {
         assert!(question.contains(part), "{part} is not in {question}");
     }
     assert_eq!(queue.get().await.unwrap().queue.unwrap().settings["filter"], "");
@@ -40,7 +39,7 @@ async fn console_counts_unmatched_messages_and_offers_to_keep_them() {
 async fn released_calls_discard_unmatched_messages_and_warn_with_the_count() {
     const CHARGES: &str = "/v1/queues/charges";
     const WARNING: &str =
-        "queue 'charges' passes over 2 waiting messages that the new filter does not match";
+        "queue 'charges' passes over 2 waiting events that the new filter does not match";
     let (site, queue) = start().await;
     let patch = |filter: &str| json!({ "settings": { "filter": filter } });
     let bare = site.send_json("PATCH", &format!("{CHARGES}?keep_waiting"), &patch("key=x")).await;

@@ -54,15 +54,14 @@ async fn page_names_the_message_that_blocks_its_key_and_skips_it_after_a_questio
     })
     .await;
     let page = text(&site.page(PAGE).await);
-    for part in
-        ["Stuck messages: 1", "0:0 &lt;i&gt;7 stuck 1", "card &lt;b&gt;declined", "worker-1"]
+    for part in ["Stuck events: 1", "0:0 &lt;i&gt;7 stuck 1", "card &lt;b&gt;declined", "worker-1"]
     {
         assert!(page.contains(part), "{part} is not in {page}");
     }
     assert_eq!(site.page_of("/v1/queues/charges/stuck").await["messages"][0]["key"], "<i>7");
     let skip = "action=skip&partition=0&offset=0";
     let question = site.send_request("POST", PAGE, "", skip).await;
-    assert!(question.code == 200 && question.body.contains("Skip message 0:0?"), "{question:?}");
+    assert!(question.code == 200 && question.body.contains("Skip event 0:0?"), "{question:?}");
     for outcome in ["skipped", "unchanged"] {
         let next = site.submit(PAGE, &format!("{skip}&confirmed=skip")).await;
         assert_eq!(next, format!("{PAGE}?done={outcome}"));

@@ -41,7 +41,7 @@ impl SelectedQueue {
         if self.saved.config.get(RETENTION).is_some_and(|it| it == "acknowledged") {
             self.saved.config.remove(RETENTION);
             warn(format!(
-                "queue '{}' is restored without retention=acknowledged, which would delete the messages of a skipped queue",
+                "queue '{}' is restored without retention=acknowledged, which would delete the events of a skipped queue",
                 self.name.escape_debug()
             ));
         }
@@ -80,7 +80,7 @@ pub(super) fn fit_unfinished(queues: &mut [SelectedQueue]) {
             if fit(progress, used.entry(partition).or_default()) {
                 let (name, offset) = (name.escape_debug(), progress.end_offset);
                 warn(format!(
-                    "queue '{name}' has too many unfinished messages in partition {partition}, and delivers all messages from offset {offset} again"
+                    "queue '{name}' has too many unfinished events in partition {partition}, and delivers all events from offset {offset} again"
                 ));
             }
         }

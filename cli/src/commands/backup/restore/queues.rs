@@ -96,7 +96,7 @@ impl Restorer<'_> {
             return Ok(());
         }
         let message = format!(
-            "queue '{}' has messages of an earlier filter, which need feature level {}",
+            "queue '{}' has events of an earlier filter, which need feature level {}",
             queue.name.escape_debug(),
             feature_level::KEPT_FILTERS
         );

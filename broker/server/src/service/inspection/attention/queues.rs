@@ -128,17 +128,17 @@ fn assess(name: &str, summary: &v1::QueueSummary, has_expired: bool) -> Vec<Find
             findings.push(Finding::about(kind, queue, &predicate).count(count).command(command));
         }
     };
-    report(Kind::QueueStuck, counts.stuck, "has", "stuck message");
+    report(Kind::QueueStuck, counts.stuck, "has", "stuck event");
     match summary.state() {
         // Busy workers do not poll the other partitions.
         State::NoWorkers if counts.in_flight == 0 => {
-            report(Kind::QueueWithoutWorkers, counts.ready, "has no workers for", "ready message");
+            report(Kind::QueueWithoutWorkers, counts.ready, "has no workers for", "ready event");
         }
-        State::Paused => report(Kind::QueuePaused, counts.ready, "is paused with", "ready message"),
+        State::Paused => report(Kind::QueuePaused, counts.ready, "is paused with", "ready event"),
         _ => {}
     }
     if has_expired {
-        report(Kind::MessagesExpired, counts.expired, "has so far lost", "expired message");
+        report(Kind::MessagesExpired, counts.expired, "has so far lost", "expired event");
     }
     if is_partial {
         let partitions = Count::new(summary.partitions_missing.into(), false).of("partition");
@@ -166,19 +166,19 @@ mod tests {
         let ready = v1::QueueCounts { ready: 7, ..Default::default() };
         assert!(texts(State::Flowing, ready).is_empty());
         assert!(texts(State::NoWorkers, v1::QueueCounts { in_flight: 1, ..ready }).is_empty());
-        assert_eq!(texts(State::Paused, ready), ["queue 'q' is paused with 7 ready messages"]);
+        assert_eq!(texts(State::Paused, ready), ["queue 'q' is paused with 7 ready events"]);
         assert_eq!(
             texts(State::NoWorkers, v1::QueueCounts { stuck: 1, expired: 2, ..ready }),
             [
-                "queue 'q' has 1 stuck message",
-                "queue 'q' has no workers for 7 ready messages",
-                "queue 'q' has so far lost 2 expired messages"
+                "queue 'q' has 1 stuck event",
+                "queue 'q' has no workers for 7 ready events",
+                "queue 'q' has so far lost 2 expired events"
             ]
         );
         assert_eq!(
             texts(State::LeaderMissing, v1::QueueCounts { stuck: 2, ..ready }),
             [
-                "queue 'q' has at least 2 stuck messages",
+                "queue 'q' has at least 2 stuck events",
                 "1 partition of queue 'q' could not be checked"
             ]
         );

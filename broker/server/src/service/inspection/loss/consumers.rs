@@ -81,7 +81,7 @@ fn message_loss(queue: &str, summary: &v1::QueueSummary) -> Option<Finding> {
     let it = summary.counts.unwrap_or_default();
     let unfinished = it.ready + it.in_flight + it.delayed + it.dead_lettering + it.stuck;
     let lost = Count::new(unfinished, summary.partitions_missing > 0);
-    let predicate = format!("loses {}", lost.of("unfinished message"));
+    let predicate = format!("loses {}", lost.of("unfinished event"));
     let finding = Finding::about(Kind::UnfinishedMessages, Resource::Queue(queue), &predicate);
     (!lost.is_zero()).then(|| finding.count(lost).command("queue describe"))
 }

@@ -179,7 +179,7 @@ impl InspectionService {
             if cut.deletes_topic || !lost.is_zero() {
                 let predicate = match lost.is_zero() {
                     true => "stops until it is created again".to_owned(),
-                    false => format!("loses {}{outlook}", lost.of("unfinished message")),
+                    false => format!("loses {}{outlook}", lost.of("unfinished event")),
                 };
                 let finding = Finding::about(
                     Kind::UnfinishedMessages,

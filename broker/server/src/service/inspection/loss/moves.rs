@@ -22,12 +22,12 @@ impl InspectionService {
         let queue = Resource::Queue(&request.queue);
         let mut preview = Preview {
             summary: format!(
-                "moves {queue}, and delivers every message from there on, even a finished one"
+                "moves {queue}, and delivers every event from there on, even a finished one"
             ),
             ..Preview::default()
         };
         if !skipped.is_zero() {
-            let predicate = format!("skips {}", skipped.of("unfinished message"));
+            let predicate = format!("skips {}", skipped.of("unfinished event"));
             let finding = Finding::about(Kind::UnfinishedMessages, queue, &predicate);
             preview.losses.push(finding.count(skipped).command("queue describe"));
         }

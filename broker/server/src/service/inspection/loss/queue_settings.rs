@@ -114,13 +114,13 @@ impl InspectionService {
             }
             Risk::AbandonsLetters => Vec::from_iter(letter_loss(queue, count)),
             Risk::PassesOver => {
-                let messages = count.of("waiting message");
+                let messages = count.of("waiting event");
                 let predicate =
                     format!("passes over {messages} that the new filter does not match");
                 message_loss(Kind::UnmatchedMessages, queue, count, &predicate)
             }
             Risk::Drops { .. } => {
-                let messages = count.of("failing message");
+                let messages = count.of("failing event");
                 let predicate = format!("drops {messages} if the last delivery fails too");
                 message_loss(Kind::FailingMessages, queue, count, &predicate)
             }
@@ -182,7 +182,7 @@ impl InspectionService {
             let end = v1::Position { at: Some(At::End(v1::position::End {})) };
             let count = self.queue_service.count_waiting(queue, None, Selection::Before(end)).await;
             let count = Count { is_estimate: true, ..Count::from(count) };
-            let predicate = format!("can lose {} to compaction", count.of("unfinished message"));
+            let predicate = format!("can lose {} to compaction", count.of("unfinished event"));
             preview.losses.extend(message_loss(Kind::UnfinishedMessages, queue, count, &predicate));
         }
         preview

@@ -73,7 +73,7 @@ fn explain(queue: &v1::QueueServiceGetResponse, stall: Stall) -> Option<String> 
     }
     let blocked = queue.partitions.iter().find_map(|it| Some((it.partition, it.blocking_offset?)));
     let blocker = blocked.map_or_else(
-        || "an earlier message".to_owned(),
+        || "an earlier event".to_owned(),
         |(partition, offset)| format!("offset {offset} of partition {partition}"),
     );
     let cause = match summary.state() {

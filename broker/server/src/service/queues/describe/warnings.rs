@@ -35,7 +35,7 @@ impl QueueService {
         });
         let compacted = compacted.map(|queue| {
             format!(
-                "compaction can remove unfinished messages of queue '{0}': to keep them, run \
+                "compaction can remove unfinished events of queue '{0}': to keep them, run \
                  'broker-cli queue alter {0} --retention hold'",
                 queue.name
             )

@@ -28,12 +28,12 @@ pub(super) async fn ask_to_purge(
     let request =
         v1::PurgeQueueRequest { queue: name.clone(), validate_only: true, ..Default::default() };
     let plan = web.service.queues().purge(&caller.principal, request).await?;
-    let messages = amount(plan.count, "message");
+    let messages = amount(plan.count, "event");
     let question = Confirmation {
         effect: html! {
             p { "This discards " strong { (messages) } ": all that are ready, delayed or stuck." }
             p {
-                "Messages in flight, dead letters, and events that are published or committed from now on remain. "
+                "Dead letters remain, as do events that are in flight, or are published or committed from now on. "
                 "The topic keeps its events, so other readers are not affected."
             }
         },

@@ -18,7 +18,7 @@ pub(super) const QUEUE_ID: &str = "queue_id";
 
 const TABS: [(&str, &str); 4] = [
     ("", "Overview"),
-    ("/messages", "Messages"),
+    ("/messages", "Events"),
     ("/dead-letters", "Dead letters"),
     ("/settings", "Settings"),
 ];

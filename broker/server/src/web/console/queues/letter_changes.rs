@@ -108,7 +108,7 @@ pub(super) async fn ask(
         p {
             @if is_dismissal { "This dismisses " } @else { "This returns " } strong { (letters) }
             @if !text("search").is_empty() { " matching " code { (text("search")) } } ". "
-            @if is_dismissal { (DISMISSAL) } @else { "Each message gets a full set of deliveries, in this queue only." }
+            @if is_dismissal { (DISMISSAL) } @else { "Each event gets a full set of deliveries, in this queue only." }
         }
         @if republishes {
             p { "If an original was deleted, its letter is published to the topic for every reader. In a compacted topic, it replaces any newer value of its key." }

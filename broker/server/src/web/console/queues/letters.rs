@@ -123,7 +123,7 @@ pub(super) async fn show(
             @if page.expired > 0 { p.notice.busy { "Letters that expired while waiting: " (number(page.expired)) "." } }
             @if page.letters.is_empty() {
                 (parts::empty("No dead letters found", html! {
-                    @if page.cursor.is_empty() { "A letter waits here from its message's last failure until it is returned or dismissed." }
+                    @if page.cursor.is_empty() { "A letter waits here from its event's last failure until it is returned or dismissed." }
                     @else { "More remain to be searched." }
                     (search_hints(search))
                 }))

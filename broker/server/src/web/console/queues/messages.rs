@@ -59,22 +59,22 @@ pub(super) async fn show(
         (held_back::render(&holds.unwrap_or_default()))
         @if let Ok(page) = &page {
             @if page.messages.is_empty() {
-                (parts::empty("No messages found", html! {
+                (parts::empty("No events found", html! {
                     @if page.next.is_some() { "More remain to be searched." }
-                    @else { "Finished messages are not listed. Their events stay in "
+                    @else { "Finished events are not listed. They stay in "
                         a href={ (paths::topic(&queue.topic, "?search=")) (url_encode(search)) } { "the topic" } "." }
                     (search_hints(search))
                 }))
             } @else {
                 (message_table(&web, &caller, &queue, &page.messages))
-                p.none { "Unfinished messages, by partition and offset. Viewing them does not deliver them." }
+                p.none { "Unfinished events, by partition and offset. Viewing them does not deliver them." }
             }
             @if let Some(next) = page.next {
                 (next_link(&path, search, &format!("{}:{}", next.partition, next.offset)))
             }
         }
     };
-    Ok(form.respond(frame::tab(&web, &caller, &queue, "Messages", content)))
+    Ok(form.respond(frame::tab(&web, &caller, &queue, "Events", content)))
 }
 
 pub(super) fn search_form(form: &Form<'_>, path: &str) -> Markup {
@@ -176,7 +176,7 @@ pub(super) fn message_table(
             }
         }
     };
-    table("Unfinished messages", rows)
+    table("Unfinished events", rows)
 }
 
 fn state(message: &v1::UnfinishedMessage) -> Markup {

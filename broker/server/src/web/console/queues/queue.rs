@@ -74,7 +74,7 @@ pub(super) async fn show(
                 div { dt { "Delayed" } dd { (sum(counts.delayed)) } }
                 div { dt { "Stuck" } dd { (sum(counts.stuck)) } }
                 div { dt { "Dead letters" } dd { (outcomes.waiting_letters.map_or_else(|| UNKNOWN.to_owned(), number)) } }
-                div { dt { "Oldest message" } dd { (age(oldest_ms, web.service.clock.wall_ms())) } }
+                div { dt { "Oldest event" } dd { (age(oldest_ms, web.service.clock.wall_ms())) } }
             }
             @if outcomes.unexamined > 0 {
                 p.none { "Ready includes " (amount(outcomes.unexamined, "event")) " that the queue has not examined yet." }
@@ -95,7 +95,7 @@ pub(super) async fn show(
             @if !messages.is_empty() {
                 h2 { "Delivered but not finished" }
                 (message_table(&web, &caller, &queue, &messages))
-                @if messages.len() == MESSAGES_MAX { p { a href=(paths::queue(&name, "/messages")) { "All unfinished messages" } } }
+                @if messages.len() == MESSAGES_MAX { p { a href=(paths::queue(&name, "/messages")) { "All unfinished events" } } }
             }
             h2 { "Workers" }
             (worker_table(&workers))
@@ -211,7 +211,7 @@ fn failures(
         @if counts.stuck > 0 {
             div.notice.bad {
                 p {
-                    "Stuck messages: " (number(counts.stuck)) ". They have failed, and no dead-letter topic has taken them. "
+                    "Stuck events: " (number(counts.stuck)) ". They have failed, and no dead-letter topic has taken them. "
                     "They stay until you retry or skip them."
                 }
                 @if may_change { (button(name, "retry", None, "Retry all stuck")) }
@@ -223,7 +223,7 @@ fn failures(
             }
         }
         @if counts.expired > 0 {
-            p.notice { "Messages that were deleted before they were finished: " (number(counts.expired)) "." }
+            p.notice { "Events that were deleted before they were finished: " (number(counts.expired)) "." }
         }
     }
 }
@@ -240,7 +240,7 @@ fn worker_table(workers: &[v1::QueueWorker]) -> Markup {
         }
     };
     html! {
-        @if workers.is_empty() { p.none { "No worker has a stream or holds a message." } }
+        @if workers.is_empty() { p.none { "No worker has a stream or holds an event." } }
         @else { (table("Workers", rows)) }
         (omitted(workers.len()))
     }

@@ -21,8 +21,8 @@ pub(super) const OUTCOMES: [(&str, &str); 7] = [
     ("paused", "The queue is paused."),
     ("resumed", "The queue delivers again."),
     ("retried", "Ready again, with a full set of deliveries."),
-    ("skipped", "The message was skipped."),
-    ("unchanged", "Nothing was changed, because no message was in that state any more."),
+    ("skipped", "The event was skipped."),
+    ("unchanged", "Nothing was changed, because no event was in that state any more."),
 ];
 
 pub(super) async fn change(
@@ -79,10 +79,10 @@ fn ask_to_skip(
     name: &str,
     (partition, offset): (u32, i64),
 ) -> Response {
-    let (title, page) = (format!("Skip message {partition}:{offset}?"), paths::queue(name, ""));
+    let (title, page) = (format!("Skip event {partition}:{offset}?"), paths::queue(name, ""));
     let question = Confirmation {
         effect: html! { p {
-            "The message counts as acknowledged, although no worker has handled it. The event stays in its topic."
+            "The event counts as acknowledged, although no worker has handled it. It stays in its topic."
         } },
         is_destructive: true,
         action: &page,
@@ -92,7 +92,7 @@ fn ask_to_skip(
             ("offset", &offset.to_string()),
             (CONFIRMED, "skip"),
         ],
-        button: "Skip message",
+        button: "Skip event",
         cancel: &page,
     };
     frame::task(web, caller, name, &title, confirm(&question)).into_response()

@@ -31,17 +31,17 @@ type Setting = (&'static str, &'static str, &'static str, Choices);
 const STARTS: Choices = &[("start", "the oldest event"), ("end", "the next new event")];
 const ORDERS: Choices = &[
     ("none", "none"),
-    ("key", "one message of a key at a time"),
-    ("partition", "one message of a partition at a time"),
+    ("key", "one event of a key at a time"),
+    ("partition", "one event of a partition at a time"),
 ];
 const FAILURE_ACTIONS: Choices = &[
     ("dead-letter", "write a dead letter"),
-    ("keep", "keep the message as stuck"),
-    ("drop", "drop the message"),
+    ("keep", "keep the event as stuck"),
+    ("drop", "drop the event"),
 ];
 const RETENTIONS: Choices = &[
     ("topic", "as the topic decides"),
-    ("hold", "keep unfinished messages longer"),
+    ("hold", "keep unfinished events longer"),
     ("acknowledged", "delete finished events"),
 ];
 const ISOLATIONS: Choices =
@@ -52,20 +52,20 @@ const SECTIONS: [(&str, &[Setting]); 3] = [
     (
         "Delivery",
         &[
-            ("lock", "Lock", "How long a worker holds a message without extending it.", &[]),
+            ("lock", "Lock", "How long a worker holds an event without extending it.", &[]),
             ("lock_max", "Longest lock", "The limit with all extensions.", &[]),
-            (
-                "unacked_max",
-                "Unfinished messages",
-                "The most delivered ones in each partition.",
-                &[],
-            ),
+            ("unacked_max", "Unfinished events", "The most delivered ones in each partition.", &[]),
         ],
     ),
     (
         "Failures",
         &[
-            ("max_deliveries", "Deliveries", "Attempts before a message has failed.", &[]),
+            (
+                "max_deliveries",
+                "Deliveries",
+                "How often an event is delivered before it has failed.",
+                &[],
+            ),
             ("backoff", "First backoff", "It doubles with each further failure.", &[]),
             ("backoff_max", "Longest backoff", "", &[]),
             ("on_failure", "After the last failure", "", FAILURE_ACTIONS),
@@ -163,7 +163,7 @@ fn render_new(web: &Web, caller: &Caller, form: &Form<'_>, name: &str) -> Respon
             fieldset.card {
                 legend { "Queue" }
                 (form.text("name", "Name").required().argument(&format!("queue name '{name}'")).hint("Letters, digits, '.', '_' and '-'."))
-                (form.text("topic", "Topic").required().hint("Each of its events that matches the filter becomes a message."))
+                (form.text("topic", "Topic").required().hint("The queue delivers each of its events that matches the filter."))
                 (form.select("from", "Start at", STARTS))
                 (form.select("order", "Order", ORDERS).hint("It cannot be changed later."))
             }

@@ -31,9 +31,9 @@ pub(super) fn ask(
         return None;
     }
     let unmatched = unmatched.map(|finding| match (finding.count, finding.is_lower_bound) {
-        (None, _) => "an unknown number of waiting messages".to_owned(),
-        (Some(count), true) => format!("at least {}", amount(count, "waiting message")),
-        (Some(count), false) => amount(count, "waiting message"),
+        (None, _) => "an unknown number of waiting events".to_owned(),
+        (Some(count), true) => format!("at least {}", amount(count, "waiting event")),
+        (Some(count), false) => amount(count, "waiting event"),
     });
     let submitted = known.iter().filter_map(|name| Some((*name, fields.text(name)?)));
     Some(html! {
@@ -42,7 +42,7 @@ pub(super) fn ask(
             div.notice role="status" {
                 p { "The new filter does not match " strong { (messages) } "." }
                 @if can_keep {
-                    p { "Kept messages are still delivered. New events must match the new filter." }
+                    p { "Kept events are still delivered. New events must match the new filter." }
                 } @else {
                     p { "They can be kept only after the cluster's upgrade is finalized." }
                 }

@@ -15,29 +15,29 @@ fn meaning(state: State) -> (Tone, &'static str) {
         ),
         State::TooManyUnacknowledged => (
             Tone::Bad,
-            "A partition has reached unacked_max, and delivers no new message until one of those below is finished.",
+            "A partition has reached unacked_max, and delivers no new event until one of those below is finished.",
         ),
-        State::NoWorkers => (Tone::Bad, "Messages are ready, but no worker is connected."),
-        State::Stuck => (Tone::Bad, "Only stuck messages remain."),
+        State::NoWorkers => (Tone::Bad, "Events are ready, but no worker is connected."),
+        State::Stuck => (Tone::Bad, "Only stuck events remain."),
         State::Paused => (
             Tone::Busy,
-            "Nothing is delivered. Workers can still finish the messages that they hold.",
+            "Nothing is delivered. Workers can still finish the events that they hold.",
         ),
         State::BlockedByKeys => (
             Tone::Busy,
-            "Ready messages wait for an earlier message with their key. Those earlier messages are listed below.",
+            "Ready events wait for an earlier event with their key. Those earlier events are listed below.",
         ),
         State::WorkersReconnecting => (
             Tone::Busy,
             "A partition has a new leader, which is waiting for workers to report their locks.",
         ),
-        State::Delayed => (Tone::Busy, "The remaining messages wait for the end of their backoff."),
+        State::Delayed => (Tone::Busy, "The remaining events wait for the end of their backoff."),
         State::BlockedByTransaction => {
-            (Tone::Busy, "The remaining messages wait until an open transaction ends.")
+            (Tone::Busy, "The remaining events wait until an open transaction ends.")
         }
-        State::Flowing => (Tone::Good, "Workers are receiving messages."),
-        State::AllInFlight => (Tone::Good, "Workers hold every message that can be delivered."),
-        State::CaughtUp => (Tone::Good, "No message is waiting for a worker."),
+        State::Flowing => (Tone::Good, "Workers are receiving events."),
+        State::AllInFlight => (Tone::Good, "Workers hold every event that can be delivered."),
+        State::CaughtUp => (Tone::Good, "No event is waiting for a worker."),
     }
 }
 

@@ -399,7 +399,7 @@ pub(crate) enum Group {
         /// Also publish to a compacted topic, where a letter replaces any newer value of its key.
         #[arg(long)]
         republish: bool,
-        /// Also return selected letters that are not waiting. Their events may have succeeded.
+        /// Also redrive selected letters that are not waiting. Their events may have succeeded.
         #[arg(long, requires = "ranges")]
         again: bool,
     },

@@ -135,7 +135,7 @@ pub(crate) enum Queue {
         /// compacted topic, it replaces the newer value of its key.
         #[arg(long)]
         republish: bool,
-        /// Also return selected letters that are not waiting. Their events may have succeeded.
+        /// Also redrive selected letters that are not waiting. Their events may have succeeded.
         #[arg(long, requires = "ranges", conflicts_with = "filter")]
         again: bool,
     },

@@ -68,7 +68,7 @@ pub(super) async fn list(
     };
     let views: Vec<_> = total.letters.iter().cloned().map(views::dead_letter).collect();
     output::show(session.format(), &views, |_| {
-        let headings = ["letter", "failed", "original", "key", "attempts", "reason", "value"];
+        let headings = ["letter", "failed", "original", "key", "deliveries", "reason", "value"];
         output::table(&headings, total.letters.iter().zip(&views).map(row))
     })
 }
@@ -111,18 +111,18 @@ pub(super) async fn redrive(
     args: &LetterArgs,
 ) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let selected = confirm_selection(session, &admin, "returns", all, args).await?;
+    let selected = confirm_selection(session, &admin, "redrives", all, args).await?;
     let total = all_steps(session, "redriving", selected, async |it| admin.redrive(it).await);
     let hint = "repeat the command once workers have made room";
     let total = total.await.map_err(|failure| {
         let unknown =
-            "some letters may have been returned; 'dead-letters' lists those that still wait";
+            "some letters may have been redriven; 'dead-letters' lists those that still wait";
         failure.hint_if(reason::OVERLOADED, hint).hint_if(reason::CONNECTION, unknown)
     })?;
     warn(&total);
     let LetterStep { reopened, republished, missing, lost, dismissed, expired, rejected, .. } =
         total;
-    let mut summary = format!("returned {}", output::count(reopened + republished, "dead letter"));
+    let mut summary = format!("redrove {}", output::count(reopened + republished, "dead letter"));
     if reopened + republished + dismissed + missing + lost + rejected == 0
         && !args.ranges.is_empty()
     {
@@ -132,13 +132,13 @@ pub(super) async fn redrive(
         summary += &format!(", {republished} of them as new events");
     }
     if dismissed > 0 {
-        summary += &format!(", and closed {dismissed} whose events had been returned before");
+        summary += &format!(", and closed {dismissed} whose events had been redriven before");
     }
     let view = RedriveView { reopened, republished, missing, lost, dismissed, expired, rejected };
     report(session, &view, &summary)?;
     if rejected > 0 && reopened + republished == 0 {
         return Err(Failure::error(format!(
-            "{} could not be returned",
+            "{} could not be redriven",
             output::count(rejected, "dead letter")
         )));
     }
@@ -175,7 +175,7 @@ fn warn(total: &LetterStep) {
             total.missing,
             "will keep waiting: the queue no longer has the original; --republish publishes the copy, which in a compacted topic replaces newer values",
         ),
-        (total.lost, "cannot be returned: the original was deleted before it could be copied"),
+        (total.lost, "cannot be redriven: the original was deleted before it could be copied"),
         (total.expired, "expired or had been deleted while waiting"),
         (total.rejected, &format!("remained unchanged ({why})")),
     ];

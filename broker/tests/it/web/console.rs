@@ -264,7 +264,7 @@ async fn dead_letters_are_returned_once() {
     publish(&client, "billing.dead-letter", Record::new("says nothing").with_key("o-1")).await;
     let done = site.submit("/topics/billing.dead-letter/return", "").await;
     let page = text(&site.page(&done).await);
-    assert!(page.contains("120 events returned. 2 events could not be returned"), "{done}: {page}");
+    assert!(page.contains("120 events redriven. 2 events could not be redriven"), "{done}: {page}");
     let returned = site.page_of("/v1/topics/orders/events?max=1000").await;
     let values =
         returned["events"].as_array().unwrap().iter().map(|event| event["value"].as_str().unwrap());

@@ -86,7 +86,7 @@ impl ReturnedLetters {
             return Ok(());
         }
         let why = format!(
-            "the list of letters that were returned out of order is limited to \
+            "the list of letters that were redriven out of order is limited to \
              {RETURNED_BYTES_MAX} bytes: redrive or dismiss the older ones first"
         );
         Err(BrokerError::InvalidArgument { field: "letters".to_owned(), why })

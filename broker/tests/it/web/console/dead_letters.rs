@@ -65,7 +65,7 @@ async fn selected_letters_return_once_to_their_original_partition() {
     assert_eq!(letters(&site, "returned").await, ["0:1", "0:2"]);
 
     let question = site.page(&format!("{RETURN}?all=true")).await;
-    assert!(question.contains("Return 2 dead letters"), "{question}");
+    assert!(question.contains("Redrive 2 dead letters"), "{question}");
     add_letters(&site, &[2]).await;
     site.submit(RETURN, &answer(&question)).await;
     assert_eq!(copies(&site).await, ["0:0", "1:0", "1:1", "2:0"]);

@@ -209,7 +209,7 @@ function selectLetters(form) {
   const boxes = () => [...document.querySelectorAll("[name=letter]")];
   const update = () => {
     const selected = boxes().filter((box) => box.checked).length;
-    button.textContent = selected ? `Return ${selected} selected` : "Return selected";
+    button.textContent = selected ? `Redrive ${selected} selected` : "Redrive selected";
     for (const action of form.querySelectorAll("button")) action.disabled = selected === 0;
     all.checked = selected > 0 && selected === boxes().length;
     all.indeterminate = selected > 0 && !all.checked;

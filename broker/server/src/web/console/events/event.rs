@@ -36,7 +36,7 @@ use crate::web::parameters::Parameters;
 const SUCCESS_MESSAGES: [(&str, &str); 3] = [
     ("published", "Event published."),
     ("again", "Published again: this is the copy."),
-    ("returned", "Returned: the group that dead-lettered this event will receive it again."),
+    ("returned", "Redriven: the group that dead-lettered this event will receive it again."),
 ];
 
 /// Publishes copies of records in order, and returns the offset of the first.
@@ -116,14 +116,14 @@ pub(in crate::web) async fn show(
             @if let Some(origin) = &origin {
                 div.notice {
                     h2 {
-                        @if origin.topic == topic { "Returned dead letter" } @else { "Dead letter" }
+                        @if origin.topic == topic { "Redriven dead letter" } @else { "Dead letter" }
                         @if dead_letters::is_topic(&topic) && !is_of_queue { " " (dead_letters::badge(state)) }
                     }
                     p { (origin.reason) }
                     p {
                         @if is_of_queue { "Queue: " a href=(paths::queue(&origin.group, "")) { (origin.group) } }
                         @else { "Group: " (origin.group) }
-                        ". Attempts: " (origin.attempts) ". Original event: " (origin.link()) "."
+                        ". Deliveries: " (origin.attempts) ". Original event: " (origin.link()) "."
                     }
                     @if origin.may_return(&web, &caller, &topic) {
                         div.actions { (requeue::link(&topic, partition, offset, state)) }

@@ -90,7 +90,7 @@ impl EventTable<'_> {
                             (excerpt(&origin.reason, EXCERPT_BYTES))
                             small { "from " (origin.link()) }
                         } @else {
-                            span.none { "Its origin is unknown, so it cannot be returned." }
+                            span.none { "Its origin is unknown, so it cannot be redriven." }
                         }
                     }
                 }

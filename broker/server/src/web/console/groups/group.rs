@@ -72,7 +72,7 @@ pub(in crate::web) async fn show(
         @if was_reset { p.notice.good role="status" { "The offsets were reset." } }
         div id="progress" data-refresh {
             @if let Some(topic) = dead_letter_topic_of(&group) {
-                p.notice { "This group has no consumers. It records which dead letters of " a href=(paths::topic(topic, "")) { (topic) } " were returned." }
+                p.notice { "This group has no consumers. It records which dead letters of " a href=(paths::topic(topic, "")) { (topic) } " were redriven." }
             } @else {
                 (status_summary(&report, &backlog))
             }

@@ -184,7 +184,7 @@ fn cells(group: &GroupStatistics, backlog: Backlog) -> Markup {
         td.number data-label="Time behind" { (time_lag(backlog.lag.complete(), backlog.lag_ms)) }
         td.number data-label="Consumed" { (rate(backlog.consumed)) }
         td data-label="Progress" {
-            @if group.tracks_dead_letters() { span.none { "records returned letters" } }
+            @if group.tracks_dead_letters() { span.none { "tracks redriven letters" } }
             @else { (progress::label(backlog.progress(group.members > 0))) }
         }
     }

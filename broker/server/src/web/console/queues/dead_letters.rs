@@ -111,7 +111,8 @@ impl LetterState {
 /// Renders a letter's state, which may be unknown.
 pub(in crate::web) fn badge(state: Option<LetterState>) -> Markup {
     let name = state.map_or(UNKNOWN, LetterState::name);
-    html! { span.letter-state data-state=(name) { (name) } }
+    let label = if state == Some(LetterState::Returned) { "redriven" } else { name };
+    html! { span.letter-state data-state=(name) { (label) } }
 }
 
 /// Returns the state of a topic's letters. Returns `None` if the topic is not a dead-letter topic,
@@ -141,8 +142,8 @@ pub(in crate::web) fn queue_notices(queues: &[String], search: &str) -> Markup {
         @for queue in queues.iter().take(QUEUES_SHOWN_MAX) {
             p.notice {
                 "The queue " a href=(paths::queue(queue, "")) { (queue) } " writes its dead letters here. "
-                "This list includes those that were returned or dismissed. "
-                a href={ (paths::queue(queue, "/dead-letters?search=")) (url_encode(search)) } { "Return or dismiss waiting letters" }
+                "This list includes those that were redriven or dismissed. "
+                a href={ (paths::queue(queue, "/dead-letters?search=")) (url_encode(search)) } { "Redrive or dismiss waiting letters" }
             }
         }
     }
@@ -161,14 +162,14 @@ pub(in crate::web) fn tabs(
         (Some(LetterState::Waiting), "Waiting", counts.map(|it| it.waiting)),
         (
             Some(LetterState::Returned),
-            "Returned",
+            "Redriven",
             counts.map(|it| it.all.saturating_sub(it.waiting)),
         ),
     ];
     html! {
-        p { "A service failed to process these events. Returning one publishes it to its original partition, where its group processes it again. Dismissed letters are listed as returned." }
+        p { "A service failed to process these events. Redriving one publishes it to its original partition, where its group processes it again. Dismissed letters are listed as redriven." }
         @if returned.is_none() {
-            p.notice.busy { "It is unknown which letters were returned, because their coordinator did not respond. Reload the page." }
+            p.notice.busy { "It is unknown which letters were redriven, because their coordinator did not respond. Reload the page." }
         }
         nav.letter-tabs aria-label="Dead letters by state" {
             @for (state, label, count) in tabs {

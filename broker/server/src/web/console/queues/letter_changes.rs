@@ -103,10 +103,10 @@ pub(super) async fn ask(
     let (count, first) =
         count(&web, &caller, Step { ranges, ..list_request(&name, text("search")) }).await?;
     let (letters, path) = (amount(count, "dead letter"), paths::queue(&name, "/dead-letters"));
-    let verb = if is_dismissal { "Dismiss" } else { "Return" };
+    let verb = if is_dismissal { "Dismiss" } else { "Redrive" };
     let effect = html! {
         p {
-            @if is_dismissal { "This dismisses " } @else { "This returns " } strong { (letters) }
+            @if is_dismissal { "This dismisses " } @else { "This redrives " } strong { (letters) }
             @if !text("search").is_empty() { " matching " code { (text("search")) } } ". "
             @if is_dismissal { (DISMISSAL) } @else { "Each event gets a full set of deliveries, in this queue only." }
         }

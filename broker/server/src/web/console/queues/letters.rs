@@ -32,11 +32,11 @@ const REASON_CHARS_MAX: usize = 200;
 
 /// The parameters that report a change, and what each says about its number of letters.
 const RESULTS: [(&str, &str); 5] = [
-    ("returned", "returned to the queue."),
+    ("returned", "redriven."),
     ("dismissed", "dismissed."),
     (
         "missing",
-        "not returned, because the original was deleted. The confirmation offers to publish copies.",
+        "not redriven, because the original was deleted. The confirmation offers to publish copies.",
     ),
     ("lost", "closed, because the original was deleted before it could be copied."),
     ("expired", "had expired while waiting."),
@@ -123,7 +123,7 @@ pub(super) async fn show(
             @if page.expired > 0 { p.notice.busy { "Letters that expired while waiting: " (number(page.expired)) "." } }
             @if page.letters.is_empty() {
                 (parts::empty("No dead letters found", html! {
-                    @if page.cursor.is_empty() { "A letter waits here from its event's last failure until it is returned or dismissed." }
+                    @if page.cursor.is_empty() { "A letter waits here from its event's last failure until it is redriven or dismissed." }
                     @else { "More remain to be searched." }
                     (search_hints(search))
                 }))
@@ -141,9 +141,9 @@ fn selection_form(path: &str, search: &str) -> Markup {
     html! {
         form.letter-actions id=(SELECTION_FORM) method="get" action={ (path) "/confirm" } {
             label.check hidden { input type="checkbox"; "Select this page" }
-            button name="action" value="redrive" { "Return selected" }
+            button name="action" value="redrive" { "Redrive selected" }
             button.button name="action" value="dismiss" { "Dismiss selected" }
-            @for (action, verb) in [("redrive", "Return"), ("dismiss", "Dismiss")] {
+            @for (action, verb) in [("redrive", "Redrive"), ("dismiss", "Dismiss")] {
                 a.button href={ (path) "/confirm?action=" (action) "&all=true&search=" (url_encode(search)) } {
                     (verb) @if search.is_empty() { " all…" } @else { " all matches…" }
                 }
@@ -183,7 +183,7 @@ pub(super) fn letter_table(
                             small { (age(Some(it.timestamp_ms), now_ms)) " ago" }
                         }
                         td { @if has_actions { div.actions {
-                            @for (action, label) in [("redrive", "Return…"), ("dismiss", "Dismiss…")] {
+                            @for (action, label) in [("redrive", "Redrive…"), ("dismiss", "Dismiss…")] {
                                 a.button href={ (confirm) "?action=" (action) "&letter=" (partition) ":" (offset) } { (label) }
                             }
                         } } }

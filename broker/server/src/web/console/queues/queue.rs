@@ -219,7 +219,7 @@ fn failures(
         }
         @if let Some(waiting) = outcomes.waiting_letters.filter(|it| *it > 0) {
             p.notice.busy {
-                a href=(paths::queue(name, "/dead-letters")) { (amount(waiting, "dead letter")) } " waiting to be returned or dismissed."
+                a href=(paths::queue(name, "/dead-letters")) { (amount(waiting, "dead letter")) } " waiting to be redriven or dismissed."
             }
         }
         @if counts.expired > 0 {

@@ -64,10 +64,10 @@ pub(in crate::web) fn buttons(
             // The live view shows the form once a letter arrives.
             form.letter-actions id=(SELECTION_FORM) method="get" action=(path(&topic.name)) hidden[!is_needed] {
                 label.check hidden { input type="checkbox"; "Select this page" }
-                button { "Return selected" }
+                button { "Redrive selected" }
                 @if may_return_all {
                     button name="dismiss" value="true" { "Dismiss selected" }
-                    a.button href={ (path(&topic.name)) "?all=true" } { "Return all waiting" }
+                    a.button href={ (path(&topic.name)) "?all=true" } { "Redrive all waiting" }
                 }
             }
         }
@@ -84,7 +84,7 @@ pub(in crate::web) fn link(
     let is_returned = state == Some(LetterState::Returned);
     html! {
         a.button href={ (path(topic)) "?letter=" (partition) ":" (offset) @if is_returned { "&again=true" } } {
-            @if is_returned { "Return again" } @else { "Return" }
+            @if is_returned { "Redrive again" } @else { "Redrive" }
         }
     }
 }
@@ -99,15 +99,15 @@ pub(in crate::web) fn report(parameter: &str) -> Markup {
     let [dismissed, expired] = <[i64; 2]>::try_from(rest).unwrap_or_default();
     html! {
         p.notice .good[rejected + more == 0] .busy[rejected + more != 0] role="status" {
-            (count(returned, "event")) " returned."
+            (count(returned, "event")) " redriven."
             @if dismissed > 0 { " " (count(dismissed, "letter")) " dismissed." }
             @if expired > 0 { " Up to " (count(expired, "letter")) " expired while waiting." }
             @if rejected > 0 {
-                " " (count(rejected, "event")) " could not be returned: the original partition is unknown, "
+                " " (count(rejected, "event")) " could not be redriven: the original partition is unknown, "
                 "was deleted or rejected them. Dismiss them, or trim this topic. "
-                "A queue's letters are never returned here: redrive them."
+                "A queue's letters are never redriven here: use its Dead letters tab."
             }
-            @if more > 0 { " More are waiting: return all again." }
+            @if more > 0 { " More are waiting: redrive all again." }
             @if returned + rejected + more + dismissed == 0 { " None of them was waiting any more." }
         }
     }
@@ -135,7 +135,7 @@ pub(super) fn parse_letters<'a>(
     match letters.ok_or_else(|| invalid("each must have the form PARTITION:OFFSET".to_owned()))? {
         letters if letters.is_empty() => Err(invalid("select at least one".to_owned())),
         letters if letters.len() > SELECTED_MAX => {
-            Err(invalid(format!("select at most {SELECTED_MAX}, or return all")))
+            Err(invalid(format!("select at most {SELECTED_MAX}, or redrive all")))
         }
         letters => Ok(letters),
     }
@@ -196,7 +196,7 @@ pub(in crate::web) async fn ask(
             "Other consumers of that topic receive it a second time. "
             "In a compacted topic, it replaces any newer value of its key."
         }
-        @if is_again { p { "This includes letters that were returned before." } }
+        @if is_again { p { "This includes letters that were redriven before." } }
     };
     let again = if is_again { "true" } else { "false" };
     let question = Confirmation {
@@ -204,14 +204,14 @@ pub(in crate::web) async fn ask(
         is_destructive: false,
         action: &action,
         fields: &[("topic_id", returned.topic_id()), (field, &selection), ("again", again)],
-        button: &format!("Return {letters}"),
+        button: &format!("Redrive {letters}"),
         cancel: &cancel,
     };
     let main = html! {
-        @if due == Some(0) { p.notice { "There is nothing to return." } } @else { (confirm(&question)) }
+        @if due == Some(0) { p.notice { "There is nothing to redrive." } } @else { (confirm(&question)) }
         (list)
     };
-    Ok(web.topic_task(&caller, &topic, "Return dead letters", main))
+    Ok(web.topic_task(&caller, &topic, "Redrive dead letters", main))
 }
 
 /// Counts the letters that would be returned, and renders what would happen to each.
@@ -328,7 +328,7 @@ pub(in crate::web) async fn one(
     let done = dead_letters::process(&web, &caller, request).await?;
     let (Origin { topic, .. }, v1::QueueOffset { partition, offset }) =
         Origin::from_headers(&record).zip(done.last_copy).ok_or_else(|| {
-            HttpError::invalid("event", format!("was not returned: {}", done.rejection))
+            HttpError::invalid("event", format!("was not redriven: {}", done.rejection))
         })?;
     Ok(redirect(&format!("{}?done=returned", paths::event(&topic, partition, offset))))
 }

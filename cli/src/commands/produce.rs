@@ -129,6 +129,11 @@ struct FailedRecord {
 
 /// Returns the failure of the record at `position`, for which the broker has rejected its batch.
 fn rejection_of(position: InputPosition, error: SendError) -> Failure {
+    event_failure(error).context(&position.to_string())
+}
+
+/// Converts `error`, and calls the record that it blames "the event".
+fn event_failure(error: SendError) -> Failure {
     let index = error.rejected_index().unwrap_or_default();
     let failure = Failure::from(error);
     // The user knows lines, not batches.
@@ -137,7 +142,7 @@ fn rejection_of(position: InputPosition, error: SendError) -> Failure {
         "the event ",
         1,
     );
-    failure.with_message(message).context(&position.to_string())
+    failure.with_message(message)
 }
 
 /// Where the records go.

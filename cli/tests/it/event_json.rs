@@ -207,6 +207,15 @@ fn rejected_event_is_named_by_its_line_in_every_mode() {
 }
 
 #[test]
+fn rejected_schedule_is_reported_as_an_event() {
+    let cluster = &start();
+    run(cluster, "topic alter copy -c schema.validation=id");
+    let why = "rejected by the broker: the event has no schema ID";
+    assert_exit(&produce(cluster, "copy --delay 1h", "x\n"), 1, &format!("line 1: {why}"));
+    assert_exit(&produce(cluster, "copy --every 1h --id a", "x\n"), 1, why);
+}
+
+#[test]
 fn hint_resumes_at_the_start_of_the_invalid_event() {
     let cluster = &start();
     let indented = "{\n\"value\": 1\n}\n{\n\"vaule\": 2\n}\n";

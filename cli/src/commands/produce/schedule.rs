@@ -10,7 +10,7 @@ use highwater_client::{
 };
 
 use super::records::{InputPosition, Records};
-use super::{LINGER, stall_timeout};
+use super::{LINGER, event_failure, stall_timeout};
 use crate::args::Produce;
 use crate::commands::Session;
 use crate::env;
@@ -67,7 +67,8 @@ pub(super) async fn declare(
         return Err(Failure::usage("a recurring schedule needs exactly one line of input"));
     };
     let (id, rule) = (produce.schedule.id.clone().unwrap_or_default(), recurrence.to_string());
-    let stored = producer(session, client, produce).send_recurring(id, recurrence, record).await?;
+    let producer = producer(session, client, produce);
+    let stored = producer.send_recurring(id, recurrence, record).await.map_err(event_failure)?;
     let times: Vec<_> = stored.next_at_ms().iter().map(|ms| Timestamp(*ms).to_string()).collect();
     notice(&format!("scheduled for {}: {rule}, next at {}", produce.topic, times.join(", ")));
     print(session.format(), &[stored])
@@ -161,6 +162,9 @@ impl Scheduler {
             let from = if count > 1 { "from " } else { "" };
             let resume = position.resume_hint("scheduled") + ", without the same --id";
             return Err(match position.index {
+                0 if failure.has_reason(reason::INVALID_BATCH) => {
+                    failure.context(&position.to_string())
+                }
                 0 => failure,
                 _ => failure.context(&format!("{from}{position}")).and_hint(resume),
             });
@@ -180,7 +184,8 @@ impl Scheduler {
                 None => new,
             }
         });
-        let stored = self.producer.schedule_all(schedules.collect()).await?;
+        let stored =
+            self.producer.schedule_all(schedules.collect()).await.map_err(event_failure)?;
         if let Some(first) = stored.first() {
             self.first_id.get_or_insert_with(|| first.id().to_owned());
             self.first_at_ms.get_or_insert(first.at_ms());

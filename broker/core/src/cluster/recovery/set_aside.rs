@@ -95,7 +95,7 @@ impl SetAsideCopies<'_> {
     ) -> Result<InspectSetAsideResponse, BrokerError> {
         let request = InspectSetAsideRequest { request: Some(request) };
         if node == self.0.id() {
-            return self.inspect(request).await;
+            return self.inspect_here(request).await;
         }
         let unavailable = |why: String| BrokerError::NotReady { why: format!("node {node} {why}") };
         let Some(address) = self.0.other_nodes().remove(&node) else {
@@ -109,10 +109,8 @@ impl SetAsideCopies<'_> {
             Ok(Err(PeerError::Refused { reason, message, .. })) if reason == "INVALID_ARGUMENT" => {
                 Err(invalid(&format!("node {node}"), message))
             }
-            // A retry would not help.
-            Ok(Err(PeerError::Refused { reason, message, .. })) if reason == "INTERNAL" => {
-                let why = message.strip_prefix(&BrokerError::Internal(String::new()).to_string());
-                Err(BrokerError::Internal(why.unwrap_or(&message).to_owned()))
+            Ok(Ok(response)) if !response.disk_error.is_empty() => {
+                Err(BrokerError::Internal(response.disk_error))
             }
             Ok(response) => response.map_err(|error| unavailable(format!("has failed: {error}"))),
             Err(_) => Err(unavailable("did not respond".into())),
@@ -121,6 +119,18 @@ impl SetAsideCopies<'_> {
 
     /// Handles `NodeService.InspectSetAside`.
     pub async fn inspect(
+        self,
+        request: InspectSetAsideRequest,
+    ) -> Result<InspectSetAsideResponse, BrokerError> {
+        match self.inspect_here(request).await {
+            Err(BrokerError::Internal(disk_error)) => {
+                Ok(InspectSetAsideResponse { disk_error, ..Default::default() })
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn inspect_here(
         self,
         request: InspectSetAsideRequest,
     ) -> Result<InspectSetAsideResponse, BrokerError> {

@@ -5,6 +5,8 @@
 
 #[cfg(feature = "formats")]
 mod avro;
+#[doc(hidden)]
+pub mod confluent;
 #[cfg(feature = "formats")]
 mod decimal;
 mod encoder;

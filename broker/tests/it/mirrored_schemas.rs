@@ -102,7 +102,8 @@ fn promotion() -> v1::PromoteMirrorRequest {
     v1::PromoteMirrorRequest { name: MIRROR.into(), ..Default::default() }
 }
 
-/// Serves a registry that has only `GET /schemas`, and ignores its parameters.
+/// Serves a registry that has only `GET /schemas`, whose parameters it ignores, and the numbers of
+/// subject B's versions.
 async fn serve(listener: TcpListener, list: Arc<Mutex<String>>) {
     loop {
         let (mut socket, _) = listener.accept().await.unwrap();
@@ -115,6 +116,13 @@ async fn serve(listener: TcpListener, list: Arc<Mutex<String>>) {
         let (status, body) = match (head.contains("Basic YTpi"), head.starts_with("GET /schemas?"))
         {
             (false, _) => (401, String::new()),
+            (true, false) if head.starts_with("GET /subjects/B/versions ") => {
+                let listed: Vec<serde_json::Value> =
+                    serde_json::from_str(&list.lock().await).unwrap();
+                let numbers =
+                    listed.iter().filter(|it| it["subject"] == "B").map(|it| &it["version"]);
+                (200, json!(Vec::from_iter(numbers)).to_string())
+            }
             (true, false) => (404, String::new()),
             (true, true) => (200, list.lock().await.clone()),
         };
@@ -188,4 +196,29 @@ async fn bad_responses_and_unsupported_schemas_are_reported_and_prevent_promotio
         .await
         .unwrap();
     assert!(standby.register("New").await.unwrap() > 100_007);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reference_to_the_latest_version_means_the_sources_newest_when_it_is_first_copied() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let references = json!([{"name": "B", "subject": "B", "version": -1}]);
+    let mut versions = vec![
+        json!({"subject": "B", "version": 1, "id": 1, "schema": record("B", "int")}),
+        json!({"subject": "A", "version": 1, "id": 2, "schema": record("A", "B"), "references": references}),
+        json!({"subject": "B", "version": 2, "id": 3, "schema": record("B", "long")}),
+    ];
+    let list = Arc::new(Mutex::new(json!(versions).to_string()));
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(serve(listener, Arc::clone(&list)));
+    let source = Site::source().await;
+    let standby = source.standby(Some(address)).await;
+    until("the copy of A", || async { standby.version("A").await.is_some() }).await;
+
+    versions.push(json!({"subject": "B", "version": 3, "id": 4, "schema": record("B", "double")}));
+    *list.lock().await = json!(versions).to_string();
+    // A promotion makes another pass, and fails if that has a problem.
+    standby.mirrors().promote(promotion()).await.unwrap();
+    let copied = standby.version("A").await.unwrap().definition.unwrap();
+    assert_eq!(copied.references[0].version, 2);
 }

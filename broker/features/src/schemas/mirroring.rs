@@ -26,6 +26,12 @@ impl Schemas {
         found == Some(Version { number, id, is_deleted })
     }
 
+    /// Returns the version that the reference `name` of schema `id` has in this node's copy.
+    pub fn referenced_version(&self, id: i32, name: &str) -> Option<i32> {
+        let definition = self.local.registry.read().find(SchemaKey::Id(id))?.1.definition();
+        definition.references.iter().find(|it| it.name == name).map(|it| it.version)
+    }
+
     /// Stores a version of a mirror's source. Fails if its ID or its number has another schema.
     pub async fn mirror_version(&self, version: v1::SchemaVersion) -> Result<(), BrokerError> {
         let Some(write) = self.parse(move |local| prepare(local, version)).await? else {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use highwater_schemas::confluent::{Transport, is_absent};
 use highwater_transport::http1::{self, Connection};
 use http::{HeaderValue, Request, StatusCode, Uri, header};
 use serde::Deserialize;
@@ -42,6 +43,17 @@ pub(super) struct Registry {
     authorization: Option<HeaderValue>,
     timeout: Duration,
     idle: RefCell<Vec<Connection>>,
+}
+
+impl Transport for Registry {
+    type Error = Failure;
+
+    async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
+        match self.request(path).await? {
+            (status, _) if is_absent(status.as_u16()) => Ok(None),
+            (status, body) => self.parse(path, status, &body).map(Some),
+        }
+    }
 }
 
 impl Registry {
@@ -95,19 +107,6 @@ impl Registry {
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         let (status, body) = self.request(path).await?;
         self.parse(path, status, &body)
-    }
-
-    /// Like [`get`](Self::get), but returns `None` if the resource or the route does not exist.
-    pub(super) async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
-        match self.request(path).await? {
-            (
-                StatusCode::NOT_FOUND
-                | StatusCode::METHOD_NOT_ALLOWED
-                | StatusCode::NOT_IMPLEMENTED,
-                _,
-            ) => Ok(None),
-            (status, body) => self.parse(path, status, &body).map(Some),
-        }
     }
 
     fn parse<T: DeserializeOwned>(

@@ -1,18 +1,11 @@
 //! Reads a whole registry through Confluent's REST API.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use highwater_client::schema::{
-    Definition, Guid, LATEST_VERSION, Reference, SchemaType, SchemaVersion, Settings,
-};
-use highwater_schemas::versions::{
-    PROTO2_NOTICE, RULE_SETTINGS, UNSUPPORTED_SETTINGS, has_content,
-};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::Deserialize;
-use serde_json::Value;
+use highwater_client::schema::{Definition, Guid, Reference, SchemaType, SchemaVersion, Settings};
+use highwater_schemas::confluent::{self, LISTED_MAX, VersionBody};
 
 use super::http::Registry;
 use crate::failure::Failure;
@@ -21,30 +14,6 @@ use crate::schema::{REGISTRY, Snapshot};
 
 /// The number of subjects that are read concurrently.
 const CONCURRENT_SUBJECTS: usize = 8;
-/// The number of subjects beyond which a list is taken to be endless. Highwater holds no more.
-const SUBJECTS_MAX: usize = 1_000_000;
-const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct VersionBody {
-    id: i32,
-    guid: Option<String>,
-    schema_type: Option<String>,
-    schema: String,
-    references: Option<Vec<ReferenceBody>>,
-    #[serde(default)]
-    metadata: Value,
-    #[serde(default)]
-    rule_set: Value,
-}
-
-#[derive(Deserialize)]
-struct ReferenceBody {
-    name: String,
-    subject: String,
-    version: i32,
-}
 
 /// What was read for one subject, or for the registry itself.
 #[derive(Default)]
@@ -58,6 +27,7 @@ struct Part {
 
 struct Reader<'a> {
     registry: &'a Registry,
+    source: confluent::Reader<'a, Registry>,
     drops_rules: bool,
 }
 
@@ -66,10 +36,10 @@ pub(super) async fn read(
     registry: &Registry,
     drops_rules: bool,
 ) -> Result<(Snapshot, Vec<String>), Failure> {
-    let reader = Reader { registry, drops_rules };
+    let reader = Reader { registry, source: confluent::Reader(registry), drops_rules };
     let (in_contexts, subjects): (Vec<_>, Vec<_>) =
         reader.subjects().await?.into_iter().partition(|name| name.starts_with(":."));
-    let mut contexts: BTreeSet<String> = registry.find("/contexts").await?.unwrap_or_default();
+    let mut contexts = reader.source.contexts().await?;
     contexts.extend(in_contexts.iter().filter_map(|name| Some(name.split(':').nth(1)?.to_owned())));
     contexts.remove(".");
 
@@ -92,7 +62,7 @@ pub(super) async fn read(
         omitted.extend(part.omitted);
         snapshot.used_ids.highest = snapshot.used_ids.highest.max(part.highest_id);
     }
-    let mut highest = reader.highest_id(snapshot.used_ids.highest).await?;
+    let mut highest = reader.source.highest_id(snapshot.used_ids.highest).await?;
     // A context has IDs of its own, and its events must not be read with another schema.
     let mut in_contexts = stream::iter(&in_contexts)
         .map(|subject| reader.subject(subject))
@@ -102,7 +72,6 @@ pub(super) async fn read(
     }
     snapshot.used_ids.highest = highest;
     snapshot.set_settings(REGISTRY, global.settings);
-    pin_latest_references(&mut snapshot);
     Ok((snapshot, omitted))
 }
 
@@ -110,7 +79,7 @@ impl Reader<'_> {
     /// Lists the subjects. A registry that caps the list also accepts `offset`; others ignore it.
     async fn subjects(&self) -> Result<BTreeSet<String>, Failure> {
         let mut subjects: BTreeSet<String> = self.registry.get("/subjects?deleted=true").await?;
-        while (1..=SUBJECTS_MAX).contains(&subjects.len()) {
+        while (1..=LISTED_MAX).contains(&subjects.len()) {
             let known = subjects.len();
             let path = format!("/subjects?deleted=true&offset={known}");
             subjects.extend(self.registry.get::<Vec<String>>(&path).await?);
@@ -118,30 +87,16 @@ impl Reader<'_> {
                 break;
             }
         }
-        match subjects.len() > SUBJECTS_MAX {
-            true => Err(Failure::error(format!("the source has over {SUBJECTS_MAX} subjects"))),
+        match subjects.len() > LISTED_MAX {
+            true => Err(Failure::error(format!("the source has over {LISTED_MAX} subjects"))),
             false => Ok(subjects),
         }
     }
 
-    /// Returns the highest ID, which may be that of a deleted schema. `listed` is the highest that
-    /// a version has.
-    async fn highest_id(&self, listed: i32) -> Result<i32, Failure> {
-        if listed == 0 {
-            return Ok(0);
-        }
-        let path = format!("/schemas/ids/{listed}?fetchMaxId=true");
-        let body: Option<Value> = self.registry.find(&path).await?;
-        let reported = body.and_then(|body| i32::try_from(body["maxId"].as_i64()?).ok());
-        Ok(listed.max(reported.unwrap_or(0)))
-    }
-
     async fn subject(&self, subject: &str) -> Result<Part, Failure> {
-        let segment = format!("/{}", utf8_percent_encode(subject, PATH_SEGMENT));
-        let path = format!("/subjects{segment}/versions");
         // In this order, a version that is registered meanwhile is not taken for a deleted one.
-        let all: Option<Vec<i32>> = self.registry.find(&format!("{path}?deleted=true")).await?;
-        let live: BTreeSet<i32> = self.registry.find(&path).await?.unwrap_or_default();
+        let all = self.source.version_numbers(subject, true).await?;
+        let live = self.source.version_numbers(subject, false).await?.unwrap_or_default();
         let mut part = Part::default();
         let Some(all) = all else {
             part.omitted
@@ -149,15 +104,15 @@ impl Reader<'_> {
             return Ok(part);
         };
         for number in all {
-            let path = format!("{path}/{number}?deleted=true");
-            let mut body: Option<VersionBody> = self.registry.find(&path).await?;
-            if body.as_ref().is_some_and(|it| it.schema.starts_with(PROTO2_NOTICE)) {
-                body = self.registry.find(&format!("{path}&format=editions")).await?;
-            }
-            part.highest_id = part.highest_id.max(body.as_ref().map_or(0, |body| body.id));
-            let missing =
-                || format!("version {number} of '{subject}': the source does not return it");
-            match body.ok_or_else(missing).and_then(|body| self.version(subject, number, body)) {
+            let Some(body) = self.source.version(subject, number).await? else {
+                let missing =
+                    format!("version {number} of '{subject}': the source does not return it");
+                part.omitted.push(missing);
+                continue;
+            };
+            part.highest_id = part.highest_id.max(body.id);
+            let references = self.source.references(&body, |_| None).await?;
+            match self.version(subject, number, &body, references) {
                 Ok(mut version) => {
                     version.is_deleted = !live.contains(&number);
                     part.versions.push(version);
@@ -165,7 +120,7 @@ impl Reader<'_> {
                 Err(omitted) => part.omitted.push(omitted),
             }
         }
-        self.read_settings(&mut part, &segment, &format!("'{subject}'")).await?;
+        self.read_settings(&mut part, subject, &format!("'{subject}'")).await?;
         Ok(part)
     }
 
@@ -173,52 +128,42 @@ impl Reader<'_> {
         &self,
         subject: &str,
         number: i32,
-        body: VersionBody,
+        body: &VersionBody,
+        references: Vec<confluent::Reference>,
     ) -> Result<SchemaVersion, String> {
-        let references = body.references.into_iter().flatten().map(|it| {
-            Reference::new(
-                it.name,
-                it.subject.strip_prefix(":.:").unwrap_or(&it.subject),
-                it.version,
-            )
-        });
-        let definition = Definition::new(SchemaType::Avro, body.schema)
+        let references =
+            references.into_iter().map(|it| Reference::new(it.name, it.subject, it.version));
+        let definition = Definition::new(SchemaType::Avro, &body.schema)
             .references(references)
-            .metadata(body.metadata.is_object().then(|| body.metadata.to_string()));
+            .metadata(body.metadata().map(str::to_owned));
         let mut version = SchemaVersion::new(subject, number, body.id, definition);
         version.guid = body.guid.as_deref().and_then(Guid::parse);
-        if let Some(name) = body.schema_type.filter(|name| !name.is_empty()) {
-            let parsed = name.parse().map_err(|why| format!("{}: {why}", describe(&version)))?;
-            version.definition.schema_type = parsed;
-        }
-        if has_content(&body.rule_set) && !self.drops_rules {
+        let parsed =
+            body.type_name().parse().map_err(|why| format!("{}: {why}", describe(&version)))?;
+        version.definition.schema_type = parsed;
+        if body.has_rule_set() && !self.drops_rules {
             let why = "it has a rule set; --drop-rules copies it without its rules";
             return Err(format!("{}: {why}", describe(&version)));
         }
         Ok(version)
     }
 
-    /// Reads the settings at `/config` and `/mode`, each followed by `segment`.
+    /// Reads the settings of `subject`, or of the registry if it is empty. `scope` names it.
     async fn read_settings(
         &self,
         part: &mut Part,
-        segment: &str,
+        subject: &str,
         scope: &str,
     ) -> Result<(), Failure> {
-        let mut members = BTreeMap::<String, Value>::new();
-        for route in ["config", "mode"] {
-            let path = format!("/{route}{segment}?defaultToGlobal=false");
-            members.extend(self.registry.find::<BTreeMap<_, _>>(&path).await?.unwrap_or_default());
-        }
+        let (settings, mode) =
+            (self.source.settings(subject).await?, self.source.mode(subject).await?);
         let omitted = &mut part.omitted;
-        part.settings.compatibility = named(members.get("compatibilityLevel"), scope, omitted);
-        part.settings.mode = named(members.get("mode"), scope, omitted);
-        part.settings.normalize = members.get("normalize").and_then(Value::as_bool);
-        let rule_settings = RULE_SETTINGS.iter().filter(|_| !self.drops_rules);
-        for name in UNSUPPORTED_SETTINGS.iter().chain(rule_settings) {
-            if members.get(*name).is_some_and(has_content) {
-                omitted.push(format!("the setting {name} of {scope}: Highwater does not have it"));
-            }
+        part.settings.compatibility = named(settings.compatibility, scope, omitted);
+        part.settings.mode = named(mode, scope, omitted);
+        part.settings.normalize = settings.normalize;
+        let rules = settings.rules.iter().filter(|_| !self.drops_rules);
+        for name in settings.unsupported.iter().chain(rules) {
+            omitted.push(format!("the setting {name} of {scope}: Highwater does not have it"));
         }
         Ok(())
     }
@@ -226,20 +171,9 @@ impl Reader<'_> {
 
 /// Parses a level or a mode, and notes one that Highwater does not have.
 fn named<T: FromStr<Err = String>>(
-    value: Option<&Value>,
+    name: Option<String>,
     scope: &str,
     omitted: &mut Vec<String>,
 ) -> Option<T> {
-    let parsed = value?.as_str()?.parse();
-    parsed.map_err(|why| omitted.push(format!("a setting of {scope}: {why}"))).ok()
-}
-
-/// Replaces references to "the latest version", which some registries store as they were sent.
-fn pin_latest_references(snapshot: &mut Snapshot) {
-    let live = snapshot.versions.iter().filter(|(_, version)| !version.is_deleted);
-    let latest: BTreeMap<String, i32> = live.map(|(slot, _)| slot.clone()).collect();
-    let references = snapshot.versions.values_mut().flat_map(|it| &mut it.definition.references);
-    for reference in references.filter(|it| it.version == LATEST_VERSION) {
-        reference.version = latest.get(&reference.subject).copied().unwrap_or(LATEST_VERSION);
-    }
+    name?.parse().map_err(|why| omitted.push(format!("a setting of {scope}: {why}"))).ok()
 }

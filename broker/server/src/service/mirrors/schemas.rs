@@ -11,11 +11,12 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_schemas::confluent::{LISTED_MAX, Reader, VersionBody};
 use highwater_wire::typed::excerpt;
 use highwater_wire::v1;
 use prost::Message;
 
-use self::source::{ListedVersion, Listing, SourceRegistry, VERSIONS_MAX};
+use self::source::{Listing, SourceRegistry, to_version};
 use crate::cluster::MirrorView;
 use crate::config::Config;
 use crate::env::Tasks;
@@ -99,7 +100,7 @@ impl SchemaImporter {
 
     async fn run_pass(&self, mirror: &MirrorView) -> Result<Vec<v1::MirrorProblem>, PassError> {
         let mut progress = self.progress.lock().await;
-        if progress.mirror_id != mirror.id || progress.verified.len() > 2 * VERSIONS_MAX {
+        if progress.mirror_id != mirror.id || progress.verified.len() > 2 * LISTED_MAX {
             *progress = Progress { mirror_id: mirror.id, ..Progress::default() };
         }
         let source = match progress.source.take() {
@@ -132,14 +133,14 @@ impl Pass<'_> {
         }
         let Scan { mut subjects, highest_id, mut problems, .. } = scan;
         if highest_id > 0 {
-            let highest_id = source.highest_id(highest_id).await?;
+            let highest_id = Reader(source).highest_id(highest_id).await?;
             if highest_id > self.schemas.highest_id().await? {
                 self.schemas
                     .reserve_ids(v1::UsedSchemaIds { highest_id, ..Default::default() })
                     .await?;
             }
         }
-        for context in source.contexts().await?.iter().take(PROBLEMS_MAX) {
+        for context in Reader(source).contexts().await?.iter().take(PROBLEMS_MAX) {
             let name = format!(":{}:", excerpt(context));
             problems.push(problem(&name, format!("schema context '{name}' is not supported")));
         }
@@ -163,7 +164,7 @@ impl Pass<'_> {
             page.sort_by_key(|listed| listed.id);
             for listed in page {
                 let copied = self.copy_version(&listed, !live.contains(&listed)).await?;
-                let ListedVersion { subject, version, id, .. } = listed;
+                let VersionBody { subject, version, id, .. } = listed;
                 scan.highest_id = scan.highest_id.max(id);
                 match copied {
                     Ok(is_written) => {
@@ -187,16 +188,19 @@ impl Pass<'_> {
     /// Returns whether the registry has changed, or why it cannot have this version.
     async fn copy_version(
         &mut self,
-        listed: &ListedVersion,
+        listed: &VersionBody,
         seems_deleted: bool,
     ) -> Result<Result<bool, String>, PassError> {
-        let mut version = match listed.to_version(seems_deleted) {
+        let (schemas, source) = (self.schemas, Reader(self.source));
+        let copied = |name: &str| schemas.referenced_version(listed.id, name);
+        let references = source.references(listed, copied).await?;
+        let mut version = match to_version(listed, references, seems_deleted) {
             Ok(version) => version,
             Err(why) => return Ok(Err(why)),
         };
         if seems_deleted && !self.schemas.has_version(&version) {
             // It may have been registered after the live versions were listed.
-            version.is_deleted = !self.source.is_live(&version.subject, version.version).await?;
+            version.is_deleted = !source.is_live(&version.subject, version.version).await?;
         }
         let verified = &mut self.progress.verified;
         let hash = verified.hasher().hash_one(version.encode_to_vec());
@@ -217,7 +221,16 @@ impl Pass<'_> {
         copied.drain(..copied.len().min(SETTINGS_PER_PASS));
         copied.retain(|(subject, _)| subjects.remove(subject));
         for subject in subjects {
-            let (settings, mut unsupported) = self.source.settings(&subject).await?;
+            // The mode is not copied: operators freeze a source before they leave it.
+            let body = Reader(self.source).settings(&subject).await?;
+            let mut unsupported = [body.unsupported, body.rules].concat();
+            let level = body.compatibility.as_deref().map(v1::CompatibilityLevel::from_name);
+            unsupported.extend((level == Some(None)).then_some("compatibilityLevel"));
+            let settings = v1::SchemaSettings {
+                compatibility: level.flatten().unwrap_or_default().into(),
+                normalize: body.normalize,
+                ..Default::default()
+            };
             match self.store_settings(&subject, settings).await {
                 // The subject is in READONLY mode here.
                 Err(BrokerError::Schema { .. }) => unsupported.push("compatibility"),

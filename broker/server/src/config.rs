@@ -413,7 +413,9 @@ impl Config {
         for assignment in assignments {
             config.assign(assignment)?;
         }
-        config.read_properties_files(sources::read_text)?;
+        config.read_properties_files(|path, origin| {
+            sources::read_decoded(path, origin, mirrors::decode_properties)
+        })?;
         config.validate()?;
         Ok(config)
     }

@@ -3,6 +3,7 @@
 mod import;
 mod properties;
 
+pub(super) use self::properties::decode as decode_properties;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -261,10 +261,18 @@ fn reject_mistyped(
 
 /// Reads a text file that a key or flag names.
 pub(super) fn read_text(path: &Path, origin: &Origin) -> Result<String, ConfigError> {
+    read_decoded(path, origin, typed::text)
+}
+
+pub(super) fn read_decoded(
+    path: &Path,
+    origin: &Origin,
+    decode: fn(&[u8]) -> Result<String, String>,
+) -> Result<String, ConfigError> {
     let unreadable =
         |source| ConfigError::Unreadable { path: path.to_owned(), place: origin.clone(), source };
     let content = std::fs::File::open(path).and_then(bounded::read_config).map_err(unreadable)?;
-    typed::text(&content).map_err(|why| unreadable(std::io::Error::other(format!("it {why}"))))
+    decode(&content).map_err(|why| unreadable(std::io::Error::other(format!("it {why}"))))
 }
 
 fn from_file(path: &Path) -> Result<Vec<Assignment>, ConfigError> {

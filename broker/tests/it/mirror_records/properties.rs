@@ -10,7 +10,11 @@ const SCRAM: &str = "bootstrap.servers=kafka.invalid:9096\nsecurity.protocol=SAS
     username=\"ada\" \\\n  password=\"hunter2\";\n";
 
 /// Loads the source `old` from these properties and keys, and checks that no secret is shown.
-pub(super) fn load(dir: &Path, properties: &str, keys: &[&str]) -> Result<Config, String> {
+pub(super) fn load(
+    dir: &Path,
+    properties: &(impl AsRef<[u8]> + ?Sized),
+    keys: &[&str],
+) -> Result<Config, String> {
     let path = dir.join("client.properties");
     std::fs::write(&path, properties).unwrap();
     let mut set: Vec<String> = keys.iter().map(|it| format!("mirrors.sources.old.{it}")).collect();
@@ -64,6 +68,24 @@ schema.registry.url=https://key:hunter2%3A%2F@registry.invalid"#;
         assert_eq!(source.schemas_password.as_deref(), Some("hunter2:/"));
         assert!(config.warnings().concat().ends_with("does not use acks"));
     }
+}
+
+#[test]
+fn files_that_java_accepts_give_the_password_that_it_reads() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = b"# M\xfcller\nbootstrap.servers=a.invalid:1\nsecurity.protocol=SASL_PLAINTEXT\n\
+        sasl.mechanism=PLAIN\nsasl.jaas.config=a.PlainLoginModule required username='a' ";
+    for (rest, password) in [
+        (&b"/* rotated */ password='b//c'; // in May"[..], "b//c"),
+        (b"password='<x7!Kq>';", "<x7!Kq>"),
+        (br"password='\\101\\477';", "A'7"),
+        (b"password='\xe4';", "ä"),
+    ] {
+        let config = load(dir.path(), &[start, rest].concat(), &[]).unwrap();
+        assert_eq!(config.mirrors.sources["old"].password.as_deref(), Some(password));
+    }
+    let blank = [&start[..], b"password='<API SECRET>';"].concat();
+    assert!(load(dir.path(), &blank, &[]).unwrap_err().contains("placeholder"));
 }
 
 #[test]

@@ -30,6 +30,15 @@ impl Property {
     }
 }
 
+/// Decodes a file like any other, or else as Latin-1, which is the encoding that Java expects.
+pub(in crate::config) fn decode(content: &[u8]) -> Result<String, String> {
+    let is_latin_1 = !content.contains(&0) && !content.starts_with(b"\xef\xbb\xbf");
+    typed::text(content).or_else(|why| match is_latin_1 {
+        true => Ok(content.iter().copied().map(char::from).collect()),
+        false => Err(why),
+    })
+}
+
 /// Parses the format of `java.util.Properties`, in which the last value of a name applies.
 ///
 /// librdkafka's tools know neither escapes nor continuation lines, so a backslash is literal in a
@@ -114,12 +123,12 @@ pub(super) struct Login {
 
 impl Login {
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let (class, rest) = token(text)?;
+        let (class, rest) = token(skip_blanks(text))?;
         let (flag, mut rest) = token(rest)?;
         let flags = ["required", "requisite", "sufficient", "optional"];
         flags.iter().find(|known| known.eq_ignore_ascii_case(&flag))?;
         let mut options = BTreeMap::new();
-        while !matches!(rest, "" | ";") {
+        while !skip_blanks(rest.strip_prefix(';').unwrap_or(rest)).is_empty() {
             let (name, after_name) = token(rest)?;
             let (value, after_value) = token(after_name.strip_prefix('=')?.trim_start())?;
             options.insert(name, value);
@@ -129,7 +138,38 @@ impl Login {
     }
 }
 
-/// Splits off a word or a quoted string, and the spaces after it.
+/// Skips spaces and comments.
+fn skip_blanks(mut text: &str) -> &str {
+    loop {
+        text = text.trim_start();
+        let comment = match text.split_at_checked(2) {
+            Some(("//", rest)) => Some(rest.split_once('\n').unwrap_or_default()),
+            Some(("/*", rest)) => rest.split_once("*/"),
+            _ => None,
+        };
+        let Some((_, rest)) = comment else { return text };
+        text = rest;
+    }
+}
+
+/// Reads the character after a backslash in a quoted string, as `java.io.StreamTokenizer` does.
+fn jaas_escaped(chars: &mut Chars<'_>) -> Option<char> {
+    let text = chars.as_str();
+    let digits_max = if text.starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
+    let digits = text.bytes().take(digits_max).take_while(|it| (b'0'..=b'7').contains(it)).count();
+    if digits > 0 {
+        *chars = text[digits..].chars();
+        return u8::from_str_radix(&text[..digits], 8).ok().map(char::from);
+    }
+    escaped(chars).map(|c| match c {
+        'a' => '\x07',
+        'b' => '\x08',
+        'v' => '\x0b',
+        c => c,
+    })
+}
+
+/// Splits off a word or a quoted string, and the spaces and comments after it.
 fn token(text: &str) -> Option<(String, &str)> {
     let mut chars = text.chars();
     let quote = chars.next()?;
@@ -138,13 +178,13 @@ fn token(text: &str) -> Option<(String, &str)> {
         let (word, rest) = text.split_at(end.unwrap_or(text.len()));
         // A typographic quote would silently become part of a password.
         let is_word = !word.is_empty() && !word.starts_with(['“', '”', '‘', '’', '„']);
-        return is_word.then(|| (word.to_owned(), rest.trim_start()));
+        return is_word.then(|| (word.to_owned(), skip_blanks(rest)));
     }
     let mut content = String::new();
     loop {
         match chars.next()? {
-            c if c == quote => return Some((content, chars.as_str().trim_start())),
-            '\\' => content.push(escaped(&mut chars)?),
+            c if c == quote => return Some((content, skip_blanks(chars.as_str()))),
+            '\\' => content.push(jaas_escaped(&mut chars)?),
             c => content.push(c),
         }
     }

@@ -163,7 +163,7 @@ const NAME_BYTES_MAX: usize = 512;
 /// Why a user name is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidUserName {
-    #[error("a name must have 1 to {NAME_BYTES_MAX} bytes, and no spaces, quotes, '*', ',' or '='")]
+    #[error("a name must have 1 to {NAME_BYTES_MAX} bytes, and no spaces, '\"', '*' or ','")]
     Malformed,
     #[error("'anonymous', 'local' and names that begin with 'User:' are reserved")]
     Reserved,
@@ -176,7 +176,7 @@ pub enum InvalidUserName {
 
 /// Checks the name of a user.
 pub fn check_user_name(name: &str) -> Result<(), InvalidUserName> {
-    let is_legal = |c: char| !c.is_control() && !c.is_whitespace() && !"*,='\"".contains(c);
+    let is_legal = |c: char| !c.is_control() && !c.is_whitespace() && !"*,\"".contains(c);
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.chars().all(is_legal) {
         return Err(InvalidUserName::Malformed);
     }

@@ -514,12 +514,14 @@ mod tests {
             "exp": 1_800_000_100,
             "client_id": "highwater",
             "sub": "system:serviceaccount:shop:billing",
+            "email": "o'neil=eu@example.com",
             "kubernetes.io": {"serviceaccount": {"name": "billing"}},
             "https://example.com/id": "spiffe://example.com/ns/shop",
         });
         let token = provider.token(&json!({"alg": "EdDSA"}), &claims);
         for (name_claim, user) in [
             ("sub", "system:serviceaccount:shop:billing"),
+            ("email", "o'neil=eu@example.com"),
             ("kubernetes.io.serviceaccount.name", "billing"),
             ("https://example.com/id", "spiffe://example.com/ns/shop"),
         ] {

@@ -6,11 +6,12 @@
 //! pacing is unsafe or falls behind.
 
 use std::collections::VecDeque;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use highwater_platform::process::{open_files_max, time_since_boot};
@@ -36,6 +37,9 @@ const DESCRIPTOR_DIVISOR: u64 = 64;
 #[derive(Debug, Default)]
 pub(super) struct Reclaimer {
     queue: Mutex<Queue>,
+    /// Set once a removed file has kept a name. NFS and FUSE rename an open file instead of removing
+    /// it, which would keep its directory from being removed.
+    hides_open_files: AtomicBool,
     pub(super) mapped_files: Arc<MappedFiles>,
 }
 
@@ -67,14 +71,19 @@ enum Step {
 impl Reclaimer {
     /// Removes a file's name now, and frees its space in the background.
     pub(super) fn remove(self: &Arc<Self>, path: &Path) -> io::Result<()> {
-        let is_large =
-            fs::symlink_metadata(path).is_ok_and(|it| it.is_file() && it.len() >= STEP_BYTES);
-        let file = is_large.then(|| OpenOptions::new().write(true).open(path));
+        // A hard link may be an operator's copy of the data directory.
+        let is_worthwhile =
+            |it: Metadata| it.is_file() && it.len() >= STEP_BYTES && it.nlink() == 1;
+        let is_paced = !self.hides_open_files.load(Ordering::Relaxed)
+            && fs::symlink_metadata(path).is_ok_and(is_worthwhile);
+        let file = is_paced.then(|| OpenOptions::new().write(true).open(path));
         fs::remove_file(path)?;
-        if let Some(Ok(file)) = file
-            && let Ok(metadata) = file.metadata()
-        {
-            self.push(RemovedFile { file, len: metadata.len(), removed_at: time_since_boot() });
+        let Some(Ok(file)) = file else { return Ok(()) };
+        match file.metadata() {
+            Ok(metadata) if metadata.nlink() == 0 => {
+                self.push(RemovedFile { file, len: metadata.len(), removed_at: time_since_boot() });
+            }
+            _ => self.hides_open_files.store(true, Ordering::Relaxed),
         }
         Ok(())
     }

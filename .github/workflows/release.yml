@@ -16,7 +16,8 @@ jobs:
     runs-on: ${{ matrix.runner }}
     # Programs linked on the runner itself would need a newer glibc than Debian 12 and RHEL 9 have.
     container: rust:1.95.0-bookworm
-    timeout-minutes: 90
+    # The profile-guided build compiles everything three times (ADR 120).
+    timeout-minutes: 270
     steps:
       - uses: actions/checkout@v5
         with:

@@ -210,7 +210,7 @@ step_apitool() {
 }
 
 # The quick tier's parts of the test step: the repository's own lints, and the unit tests.
-step_lints() { cargo test --locked --quiet --package highwater-examples --test it; }
+step_lints() { cargo test --locked --quiet --package highwater-conventions --test it; }
 step_unit() { cargo test --workspace --locked --quiet --no-fail-fast --lib --bins -- --skip simulation::; }
 
 # Fewer than .cargo/config.toml sets on two processors, because other steps run beside the tests.

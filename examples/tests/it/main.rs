@@ -1,13 +1,3 @@
-//! Tests of the example programs and of repository-wide conventions, in one binary.
+//! Tests of the example programs, in one binary.
 
-mod adr_index;
-mod architecture;
-mod authorization;
-mod broker_directories;
 mod dev_certs;
-mod docs;
-mod imports;
-mod messages;
-mod monitoring;
-mod packages;
-mod platforms;

@@ -57,6 +57,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     // For users' tests: the only crate that depends on both the broker and the client.
     ("client/testing", &["broker", "client", "storage"]),
     ("cli", &["client", "filter", "platform", "remote", "schemas", "transport"]),
+    ("conventions", &[]),
     ("examples", &["client"]),
     ("examples/shop", &["client"]),
     // The micro-benchmarks measure the codec and the log themselves.
@@ -101,7 +102,7 @@ pub(crate) fn broker_path(file: &File) -> Option<&str> {
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
-        .expect("examples/ is in the repository root")
+        .expect("conventions/ is in the repository root")
         .to_owned()
 }
 

@@ -5,9 +5,10 @@ use std::process::Command;
 use crate::architecture::root;
 
 /// The members of the workspace that are never published.
-const PRIVATE: [&str; 6] = [
+const PRIVATE: [&str; 7] = [
     "bench",
     "broker/raft/messages",
+    "conventions",
     "dev-features",
     "dev-features/broker",
     "examples",

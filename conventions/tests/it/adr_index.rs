@@ -3,7 +3,8 @@
 use crate::architecture::{File, files, root};
 
 const INDEX: &str = "docs/adr/README.md";
-const COMMAND: &str = "HIGHWATER_WRITE_DOCS=1 cargo test -p highwater-examples --test it adr_index";
+const COMMAND: &str =
+    "HIGHWATER_WRITE_DOCS=1 cargo test -p highwater-conventions --test it adr_index";
 const INTRODUCTION: &str = "\
 # Architecture decision records
 

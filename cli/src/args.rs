@@ -297,6 +297,9 @@ pub(crate) enum Topic {
         /// New number of replicas per partition. The data moves in the background.
         #[arg(short = 'r', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         replication_factor: Option<u32>,
+        /// Show what it would do, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Delete a topic and its data.
     Delete {
@@ -402,9 +405,18 @@ pub(crate) enum Group {
         /// Also redrive selected letters that are not waiting. Their events may have succeeded.
         #[arg(long, requires = "ranges")]
         again: bool,
+        /// Only count the letters.
+        #[arg(long, conflicts_with = "again")]
+        dry_run: bool,
     },
     /// Give up on waiting dead letters, so that no redrive returns them.
-    Dismiss(GroupLetterArgs),
+    Dismiss {
+        #[command(flatten)]
+        group: GroupLetterArgs,
+        /// Only count the letters.
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 #[derive(Debug, Args)]

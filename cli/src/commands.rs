@@ -333,12 +333,15 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
         Cluster::Move { topic, partition, to } => {
             cluster::move_partition(session, &topic, partition, &to).await
         }
-        Cluster::ReplaceReplica { topic, partition, node } => {
-            cluster::replace_replica(session, &topic, partition, node).await
+        Cluster::ReplaceReplica { topic, partition, node, dry_run } => {
+            cluster::replace_replica(session, &topic, partition, node, dry_run).await
         }
         Cluster::Finalize { dry_run } => finalize::run(session, dry_run).await,
-        Cluster::AddNode { node } => nodes::add(session, node).await,
-        Cluster::RemoveNode { node, wait } => nodes::remove(session, node, wait).await,
+        Cluster::AddNode { node, dry_run } => nodes::add(session, node, dry_run).await,
+        Cluster::RemoveNode { node, dry_run: true, .. } => {
+            nodes::preview_removal(session, node).await
+        }
+        Cluster::RemoveNode { node, wait, .. } => nodes::remove(session, node, wait).await,
         Cluster::Balance { mode: None } => balance::show(session).await,
         Cluster::Balance { mode: Some(mode) } => balance::set_mode(session, mode).await,
         Cluster::Rebalance { cancel: true, .. } => balance::cancel(session).await,

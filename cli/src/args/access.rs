@@ -83,6 +83,9 @@ pub(crate) enum User {
     Remove {
         /// User name.
         name: String,
+        /// Show what it would do, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Grant a permission to a user.
     May {

@@ -131,6 +131,9 @@ pub(crate) enum Cluster {
         /// ID of the node that holds the replica.
         #[arg(long, value_name = "NODE")]
         node: u64,
+        /// Show what it would do, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Complete an upgrade: enable the new version's features, and rule out a downgrade.
     Finalize {
@@ -143,6 +146,9 @@ pub(crate) enum Cluster {
     AddNode {
         /// Node ID.
         node: u64,
+        /// Show what it would do, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Remove a live or dead node after moving its replicas to other nodes. Its ID cannot be
     /// reused.
@@ -152,6 +158,9 @@ pub(crate) enum Cluster {
         /// Wait up to --timeout for the removal to finish.
         #[arg(long)]
         wait: bool,
+        /// Show what it would do, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Recover partitions, or the cluster's metadata, from one copy: after a majority of the
     /// replicas is permanently lost or damaged, or if replicas conflict.
@@ -231,4 +240,7 @@ pub(crate) struct LostEvents {
     /// With --delete, also delete copies that may have such events.
     #[arg(long, requires = "delete")]
     pub(crate) discard_events: bool,
+    /// With --delete, show what it would do, without changing anything.
+    #[arg(long, requires = "delete")]
+    pub(crate) dry_run: bool,
 }

@@ -38,7 +38,13 @@ pub(crate) enum Mirror {
     /// Make the topics writable as they are, without the source, and print their end offsets.
     ///
     /// Warns about everything that is or may be missing.
-    Failover(MirrorStop),
+    Failover {
+        #[command(flatten)]
+        stop: MirrorStop,
+        /// Show what it would do, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Delete a mirror whose topics have all stopped. The topics stay.
     Delete {
         /// Mirror name.

@@ -61,6 +61,9 @@ pub(crate) enum Queue {
         /// only new events must match.
         #[arg(long)]
         discard_waiting: bool,
+        /// Show what it would do, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// List or search the unfinished events with their values, without delivering them.
     Messages {
@@ -105,7 +108,13 @@ pub(crate) enum Queue {
     /// Deliver stuck, delayed or acknowledged events again, with a full set of deliveries.
     Retry(MessageArgs),
     /// Acknowledge events that no worker has finished.
-    Skip(MessageArgs),
+    Skip {
+        #[command(flatten)]
+        events: MessageArgs,
+        /// With --all, only list the events.
+        #[arg(long, conflicts_with = "offsets")]
+        dry_run: bool,
+    },
     /// Discard the ready, delayed and stuck events.
     ///
     /// Events in flight and dead letters remain, and the topic is not changed.
@@ -138,6 +147,9 @@ pub(crate) enum Queue {
         /// Also redrive selected letters that are not waiting. Their events may have succeeded.
         #[arg(long, requires = "ranges", conflicts_with = "filter")]
         again: bool,
+        /// Only count the letters.
+        #[arg(long, conflicts_with = "again")]
+        dry_run: bool,
     },
     /// Give up on waiting dead letters, so that no redrive returns them.
     Dismiss {
@@ -145,6 +157,9 @@ pub(crate) enum Queue {
         name: String,
         #[command(flatten)]
         letters: LetterArgs,
+        /// Only count the letters.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Delete a queue and its state. Its topic and its dead-letter topic remain.
     Delete {

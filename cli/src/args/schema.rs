@@ -88,6 +88,9 @@ pub(crate) enum Schema {
         /// Remove what is already soft-deleted. Its events may become unreadable.
         #[arg(long)]
         permanent: bool,
+        /// Show what it would do, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Copy a Confluent-compatible registry with its IDs, versions and settings. Safe to repeat.
     Import(SchemaImport),

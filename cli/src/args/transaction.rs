@@ -31,6 +31,9 @@ pub(crate) enum Transaction {
     Abort {
         /// Transaction name (Kafka's transactional ID).
         name: String,
+        /// Show what it would do, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 

@@ -122,8 +122,13 @@ pub(crate) async fn run_user(session: &Session, subcommand: User) -> Result<(), 
                 )
             })
         }
-        User::Remove { name } => {
-            session.confirm(&format!("removes user '{name}' with its API keys and permissions"))?;
+        User::Remove { name, dry_run } => {
+            let loss = format!("removes user '{name}' with its API keys and permissions");
+            if dry_run {
+                find_user(session, &admin, &name).await?;
+                return session.preview(&loss);
+            }
+            session.confirm(&loss)?;
             session.with_timeout("removing a user", admin.remove_user(&name)).await?;
             output::notice(
                 "its schedules stay pending ('schedule cancel --created-by' cancels them), and queues \

@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 
 use super::Session;
 use super::drain::format_end;
+use super::topic::check_partitions;
 use super::topic::warn_if_two_replicas;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, human_bytes, or_dash, or_unknown, table};
@@ -176,10 +177,20 @@ pub(crate) async fn replace_replica(
     topic: &str,
     partition: u32,
     node: u64,
+    is_dry_run: bool,
 ) -> Result<(), Failure> {
-    session.confirm(&format!(
-        "discards node {node}'s replica of partition {partition} of '{topic}'"
-    ))?;
+    let loss = format!("discards node {node}'s replica of partition {partition} of '{topic}'");
+    if is_dry_run {
+        let admin = session.connect().await?.admin();
+        let found = session.with_timeout("looking up the topic", admin.get_topic(topic)).await?;
+        check_partitions(found.partitions.len(), &[partition]).map_err(|it| it.context(topic))?;
+        let mut replicas = found.partitions.iter().filter(|it| it.partition == partition);
+        if !replicas.any(|it| it.replicas.contains(&node)) {
+            return Err(Failure::usage(format!("node {node} has no replica of that partition")));
+        }
+        return session.preview(&loss);
+    }
+    session.confirm(&loss)?;
     let admin = session.connect().await?.admin();
     let context =
         format!("replacing the replica of partition {partition} of '{topic}' on node {node}");

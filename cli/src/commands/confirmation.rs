@@ -1,10 +1,11 @@
-//! Asks for confirmation before a command destroys something.
+//! Asks for confirmation before a command destroys something, or previews it.
 
 use std::io::{self, BufRead, Write};
 
 use highwater_client::escape;
+use serde_json::json;
 
-use super::Session;
+use super::{Session, report};
 use crate::failure::Failure;
 use crate::output::{is_interactive, notice};
 
@@ -31,6 +32,12 @@ impl Session {
             "y" | "Y" | "yes" => Ok(()),
             _ => Err(Failure::error("nothing was done")),
         }
+    }
+
+    /// Prints the `effect` of a command, for `--dry-run`.
+    pub(super) fn preview(&self, effect: &str) -> Result<(), Failure> {
+        let summary = format!("without --dry-run, this {}", escape::line(effect));
+        report(self, &json!({"summary": effect}), &summary)
     }
 
     /// Asks on a terminal. Otherwise prints a warning and continues, because existing scripts make

@@ -73,6 +73,39 @@ pub(super) async fn list(
     })
 }
 
+/// Returns the number of selected letters, and the offset after the last in each partition.
+async fn count_letters(
+    session: &Session,
+    admin: &Admin,
+    selected: Letters,
+) -> Result<(usize, BTreeMap<u32, i64>), Failure> {
+    let (mut count, mut ends) = (0, BTreeMap::new());
+    let mut next = Some(selected.republish(false));
+    while let Some(letters) = next {
+        let step =
+            session.with_timeout("counting dead letters", admin.dead_letters(letters)).await?;
+        count += step.letters.len();
+        for letter in step.letters {
+            let end: &mut i64 = ends.entry(letter.partition).or_default();
+            *end = (*end).max(letter.offset + 1);
+        }
+        next = step.next;
+    }
+    Ok((count, ends))
+}
+
+/// Prints to how many letters a command would apply `verb`, for `--dry-run`.
+pub(super) async fn preview(
+    session: &Session,
+    verb: &str,
+    all: Letters,
+    args: &LetterArgs,
+) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    let (count, _) = count_letters(session, &admin, args.select(all)).await?;
+    session.preview(&format!("{verb} {}", output::count(count, "dead letter")))
+}
+
 /// Asks before `verb` is applied to letters that the user has not named one by one. Returns the
 /// selection, limited to the offsets that were counted.
 async fn confirm_selection(
@@ -86,19 +119,9 @@ async fn confirm_selection(
     if session.yes || !args.ranges.is_empty() || !output::is_interactive() {
         return Ok(selected);
     }
-    let (mut count, mut ends) = (0, BTreeMap::new());
-    let mut next = Some(selected.clone().republish(false));
-    while let Some(letters) = next {
-        let step = session.with_timeout("counting dead letters", admin.dead_letters(letters)).await;
-        // Older brokers can redrive letters, but not list them.
-        let step = step.map_err(|it| it.and_hint("--yes skips the count"))?;
-        count += step.letters.len();
-        for letter in step.letters {
-            let end: &mut i64 = ends.entry(letter.partition).or_default();
-            *end = (*end).max(letter.offset + 1);
-        }
-        next = step.next;
-    }
+    let counted = count_letters(session, admin, selected.clone()).await;
+    // Older brokers can redrive letters, but not list them.
+    let (count, ends) = counted.map_err(|it| it.and_hint("--yes skips the count"))?;
     if count > 0 {
         session.confirm(&format!("{verb} {}", output::count(count, "dead letter")))?;
     }

@@ -29,7 +29,10 @@ pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Fail
             output::show(session.format(), &GroupView::from(group).held_by(blocking), describe)
         }
         Group::DeadLetters(group) => dead_letters::list(session, group.all(), &group.letters).await,
-        Group::Redrive { group, republish, again } => {
+        Group::Redrive { group, dry_run: true, .. } => {
+            dead_letters::preview(session, "redrives", group.all(), &group.letters).await
+        }
+        Group::Redrive { group, republish, again, .. } => {
             dead_letters::redrive(
                 session,
                 group.all().republish(republish).again(again),
@@ -37,7 +40,12 @@ pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Fail
             )
             .await
         }
-        Group::Dismiss(group) => dead_letters::dismiss(session, group.all(), &group.letters).await,
+        Group::Dismiss { group, dry_run: true } => {
+            dead_letters::preview(session, "gives up on", group.all(), &group.letters).await
+        }
+        Group::Dismiss { group, .. } => {
+            dead_letters::dismiss(session, group.all(), &group.letters).await
+        }
         Group::Lag { name } => {
             let admin = session.connect().await?.admin();
             output::show(session.format(), &complete_lag(session, &admin, &name).await?, lag)

@@ -74,7 +74,7 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     if let Some(node) = args.node.filter(|_| args.delete) {
         let is_all = args.topic.is_none() && args.directory.is_none();
         if is_all && args.discard_events {
-            return delete(session, &admin, node, None).await;
+            return delete(session, &admin, node, None, args.dry_run).await;
         }
         check_listed(&node_errors)?;
         if !args.discard_events {
@@ -82,7 +82,7 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
         }
         // A replica that conflicts with its partition is listed before it is set aside.
         copies.retain(|copy| args.directory.is_some() || copy.directory.starts_with("set-aside/"));
-        return delete(session, &admin, node, Some(&copies)).await;
+        return delete(session, &admin, node, Some(&copies), args.dry_run).await;
     }
     if args.partition.is_none() {
         let views: Vec<CopyView<'_>> = copies.iter().map(Into::into).collect();
@@ -141,13 +141,18 @@ async fn delete(
     admin: &Admin,
     node: u64,
     selected: Option<&[SetAsideCopy]>,
+    is_dry_run: bool,
 ) -> Result<(), Failure> {
     let what = match selected {
         Some([]) => return Err(Failure::new(Exit::NotFound, "found no such copy")),
         Some(copies) => list(&Vec::from_iter(copies.iter().map(|it| &it.directory))),
         None => "all that is set aside".to_owned(),
     };
-    session.confirm(&format!("deletes {what} on node {node}"))?;
+    let loss = format!("deletes {what} on node {node}");
+    if is_dry_run {
+        return session.preview(&loss);
+    }
+    session.confirm(&loss)?;
     let directories = selected.unwrap_or_default().iter().map(|it| it.directory.clone());
     let deleted = admin.delete_set_aside(node, directories.collect()).await;
     let deleted = deleted.map_err(|error| Failure::from(error).context("deleting the copies"))?;

@@ -50,7 +50,9 @@ pub(crate) async fn run(session: &Session, subcommand: args::Mirror) -> Result<(
             switch::verify(session, &admin, &name, &topics).await
         }
         args::Mirror::Promote(stop) => switch::promote(session, &admin, stop).await,
-        args::Mirror::Failover(stop) => switch::fail_over(session, &admin, stop).await,
+        args::Mirror::Failover { stop, dry_run } => {
+            switch::fail_over(session, &admin, stop, dry_run).await
+        }
         args::Mirror::Delete { name } => {
             let context = format!("deleting mirror '{name}'");
             session.with_timeout(&context, admin.delete_mirror(&name)).await?;

@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use highwater_client::NodeState;
 use indicatif::ProgressBar;
 use serde_json::json;
 
@@ -14,17 +15,26 @@ use crate::output;
 /// The interval between checks with `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(crate) async fn add(session: &Session, node: u64) -> Result<(), Failure> {
+pub(crate) async fn add(session: &Session, node: u64, is_dry_run: bool) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
     let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
     let known = cluster.nodes.iter().find(|known| known.id == node);
-    if known.is_some_and(|known| known.state == highwater_client::NodeState::Active) {
-        session
-            .confirm(&format!("discards the replicas in the lost data directory of node {node}"))?;
+    let loss = format!("discards the replicas in the lost data directory of node {node}");
+    match (known.map(|known| known.state), is_dry_run) {
+        (Some(NodeState::Active), true) => return session.preview(&loss),
+        (Some(NodeState::Active), false) => session.confirm(&loss)?,
+        (Some(NodeState::Draining), true) => {
+            return session.preview(&format!("cancels the removal of node {node}"));
+        }
+        (Some(_), true) => {
+            return session
+                .preview(&format!("lets node {node} rejoin with an empty data directory"));
+        }
+        (None, true) => return Err(not_a_member(node)),
+        (_, false) => {}
     }
     session.with_timeout(&format!("admitting node {node}"), admin.add_node(node)).await?;
-    let was_leaving =
-        known.is_some_and(|known| known.state == highwater_client::NodeState::Draining);
+    let was_leaving = known.is_some_and(|known| known.state == NodeState::Draining);
     output::notice(&if was_leaving {
         format!(
             "node {node} stays in the cluster; replicas that have already moved are not moved back"
@@ -37,8 +47,29 @@ pub(crate) async fn add(session: &Session, node: u64) -> Result<(), Failure> {
     output::data(session.format(), &admitted)
 }
 
+fn not_a_member(node: u64) -> Failure {
+    Failure::new(Exit::NotFound, format!("node {node} is not a member of the cluster"))
+        .hint("'broker-cli cluster members' lists the nodes")
+}
+
+fn removal(node: u64) -> String {
+    format!("moves all replicas off node {node} and removes it permanently")
+}
+
+pub(crate) async fn preview_removal(session: &Session, node: u64) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
+    let known =
+        cluster.nodes.iter().find(|known| known.id == node).ok_or_else(|| not_a_member(node))?;
+    session.preview(&format!(
+        "{}; it has {}",
+        removal(node),
+        output::count(known.replicas, "replica")
+    ))
+}
+
 pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(), Failure> {
-    session.confirm(&format!("moves all replicas off node {node} and removes it permanently"))?;
+    session.confirm(&removal(node))?;
     let admin = session.connect().await?.admin();
     session.with_timeout(&format!("removing node {node}"), admin.remove_node(node)).await?;
     if !wait {

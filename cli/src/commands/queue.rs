@@ -9,7 +9,9 @@ use std::num::NonZeroUsize;
 use highwater_client::dead_letters::Letters;
 use highwater_client::feature_level;
 use highwater_client::inspection::Change;
-use highwater_client::queue::{Browse, MessageFilter, MessageSelection, NewQueue, Queue};
+use highwater_client::queue::{
+    Browse, MessageFilter, MessageSelection, MessageState, NewQueue, Queue,
+};
 use highwater_client::views::queue::ChangedCountView;
 use highwater_client::{Admin, Code, Start, reason};
 use serde_json::json;
@@ -71,8 +73,8 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             browse(session, &name, selection, count.get()).await
         }
         Command::Purge { name, dry_run } => purge(session, &name, dry_run).await,
-        Command::Alter { name, settings, unset, discard_waiting } => {
-            alter(session, &name, settings.into_pairs()?, unset, discard_waiting).await
+        Command::Alter { name, settings, unset, discard_waiting, dry_run } => {
+            alter(session, &name, settings.into_pairs()?, unset, discard_waiting, dry_run).await
         }
         Command::Stuck { name, partition, states, count } => {
             let filter = MessageFilter::new(name).states(&states);
@@ -89,7 +91,14 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let summary = format!("made {} ready again", output::count(count, "event"));
             report(session, &ChangedCountView { count }, &summary)
         }
-        Command::Skip(messages) => {
+        Command::Skip { events, dry_run: true } => {
+            let filter = MessageFilter::new(events.name).states(&[MessageState::Stuck]);
+            let filter = events.partition.into_iter().fold(filter, MessageFilter::partition);
+            stuck(session, filter, usize::MAX).await?;
+            output::notice("without --dry-run, this discards these events");
+            Ok(())
+        }
+        Command::Skip { events: messages, .. } => {
             if messages.all {
                 let loss = format!("discards the stuck events of queue '{}'", messages.name);
                 session.confirm(&loss)?;
@@ -103,11 +112,17 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
         Command::DeadLetters { name, letters } => {
             dead_letters::list(session, Letters::of_queue(name), &letters).await
         }
-        Command::Redrive { name, letters, republish, again } => {
+        Command::Redrive { name, letters, dry_run: true, .. } => {
+            dead_letters::preview(session, "redrives", Letters::of_queue(name), &letters).await
+        }
+        Command::Redrive { name, letters, republish, again, .. } => {
             let all = Letters::of_queue(name).republish(republish).again(again);
             dead_letters::redrive(session, all, &letters).await
         }
-        Command::Dismiss { name, letters } => {
+        Command::Dismiss { name, letters, dry_run: true } => {
+            dead_letters::preview(session, "gives up on", Letters::of_queue(name), &letters).await
+        }
+        Command::Dismiss { name, letters, .. } => {
             dead_letters::dismiss(session, Letters::of_queue(name), &letters).await
         }
         Command::Delete { name, dry_run: true } => {
@@ -163,6 +178,7 @@ async fn alter(
     set: Vec<(String, String)>,
     unset: Vec<String>,
     discards_waiting: bool,
+    is_dry_run: bool,
 ) -> Result<(), Failure> {
     if set.is_empty() && unset.is_empty() {
         return Err(Failure::usage("no setting was given")
@@ -175,6 +191,10 @@ async fn alter(
     }
     let admin = session.connect().await?.admin();
     let update = QueueUpdate::preview(session, &admin, name, set, unset, discards_waiting).await?;
+    if is_dry_run {
+        let effects = [vec![format!("changes queue '{name}'")], update.report()].concat();
+        return session.preview(&effects.join(", and "));
+    }
     update.confirm(session)?;
     let queue = session.with_timeout(&format!("changing '{name}'"), update.apply(&admin)).await?;
     report(session, &QueueView::from(queue), &format!("changed queue {name}"))

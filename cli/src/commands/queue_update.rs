@@ -198,7 +198,7 @@ impl QueueUpdate {
 
     /// Prints what the change keeps, and the details of what it destroys. Returns the losses to
     /// confirm.
-    fn report(&self) -> Vec<String> {
+    pub(crate) fn report(&self) -> Vec<String> {
         if let Some(kept) = self.kept() {
             notice(&format!("note: this {kept}"));
         }

@@ -62,7 +62,10 @@ pub(crate) async fn run(session: &Session, subcommand: Schema) -> Result<(), Fai
             let setting = SchemaSetting::Mode(settings.mode.as_str());
             show_setting(session, subject.as_deref(), setting, settings.own.mode.is_none())
         }
-        Schema::Delete { subject, version, permanent } => {
+        Schema::Delete { subject, version, permanent, dry_run: true } => {
+            preview_deletion(session, &subject, version, permanent).await
+        }
+        Schema::Delete { subject, version, permanent, .. } => {
             delete(session, &subject, version, permanent).await
         }
         Schema::Import(arguments) => import(session, &arguments).await,
@@ -194,6 +197,35 @@ fn show_setting(
     let view = SchemaSettingView { subject, setting, inherited };
     output::show(session.format(), &view, |_| {
         format!("{value}{}\n", if inherited { " (default)" } else { "" })
+    })
+}
+
+async fn preview_deletion(
+    session: &Session,
+    subject: &str,
+    version: Option<i32>,
+    permanent: bool,
+) -> Result<(), Failure> {
+    let schemas = session.connect().await?.schemas();
+    let schemas = schemas.deleted(if permanent { Deleted::Include } else { Deleted::Exclude });
+    let listed = schemas.versions(VersionFilter::subject(subject));
+    let mut versions = session.with_timeout(&format!("listing '{subject}'"), listed).await?;
+    let latest = versions.last().map(|it| it.version);
+    let wanted = if version == Some(LATEST_VERSION) { latest } else { version };
+    versions.retain(|it| wanted.is_none_or(|number| number == it.version));
+    if versions.is_empty() {
+        return Err(Failure::new(Exit::NotFound, format!("'{subject}' has no such version")));
+    }
+    if let Some(live) = versions.iter().find(|it| permanent && !it.is_deleted) {
+        let message = format!("version {} of '{subject}' is not soft-deleted", live.version);
+        return Err(Failure::error(message).hint("run the command without --permanent first"));
+    }
+    let numbers = output::list(&Vec::from_iter(versions.iter().map(|it| it.version)));
+    session.preview(&match permanent {
+        true => {
+            format!("removes version {numbers} of '{subject}', which may make events unreadable")
+        }
+        false => format!("soft-deletes version {numbers} of '{subject}'"),
     })
 }
 

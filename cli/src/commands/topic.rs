@@ -16,7 +16,7 @@ use serde_json::json;
 use super::{Session, losses};
 use crate::args::Topic;
 use crate::deletion::{Loss, can_delete, warn_if_unit_is_missing};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::{
     self, human_bytes, human_setting, list, notice, or_dash, or_unknown, table, wrap_words,
 };
@@ -50,7 +50,7 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             session.with_timeout(&context, add_details(&admin, &mut topic)).await?;
             output::show(session.format(), &topic, describe)
         }
-        Topic::Alter { name, config, unset, partitions, replication_factor } => {
+        Topic::Alter { name, config, unset, partitions, replication_factor, dry_run } => {
             let admin = session.connect().await?.admin();
             let context = format!("changing '{name}'");
             if let Some(factor) = replication_factor {
@@ -58,6 +58,10 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
                 session
                     .with_timeout(&context, admin.plan_replication_factor(&name, factor))
                     .await?;
+            }
+            if dry_run {
+                let partitions = partitions.unwrap_or(0);
+                return preview_change(session, &admin, &name, &config, &unset, partitions).await;
             }
             let mut topic = None;
             if !config.is_empty() || !unset.is_empty() {
@@ -126,6 +130,25 @@ async fn delete(session: &Session, name: &str, is_dry_run: bool) -> Result<(), F
     output::data(session.format(), &json!({"name": name, "deleted": true}))
 }
 
+/// Validates a change and prints what it would delete, for `--dry-run`.
+async fn preview_change(
+    session: &Session,
+    admin: &Admin,
+    name: &str,
+    set: &[(String, String)],
+    unset: &[String],
+    partitions: u32,
+) -> Result<(), Failure> {
+    set.iter().for_each(|(key, value)| warn_if_unit_is_missing(name, key, value));
+    let planned = admin.preview_topic_update(name, set.to_vec(), unset.to_vec(), partitions);
+    let planned = session.with_timeout(&format!("changing '{name}'"), planned).await?;
+    losses::warn_before_update(admin, name, set, unset, partitions).await;
+    let keys = set.iter().map(|(key, _)| key).chain(unset);
+    let loss = Loss::for_change(planned.deletion.as_ref(), keys);
+    let loss = loss.map_or_else(String::new, |loss| format!(", and {}", loss.summary));
+    session.preview(&format!("changes topic '{name}'{loss}"))
+}
+
 /// Prompts or warns before a configuration change that deletes records.
 async fn confirm_change(
     session: &Session,
@@ -153,6 +176,15 @@ async fn confirm_change(
         }
         None => Ok(()),
     }
+}
+
+/// Fails unless a topic with `count` partitions has all the `selected` ones.
+pub(super) fn check_partitions(count: usize, selected: &[u32]) -> Result<(), Failure> {
+    let Some(missing) = selected.iter().find(|it| **it as usize >= count) else { return Ok(()) };
+    Err(Failure::new(
+        Exit::NotFound,
+        format!("the topic has no partition {missing}: it has {count}"),
+    ))
 }
 
 /// Warns about two replicas, which users of Kafka expect to survive the loss of one.

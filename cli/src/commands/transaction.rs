@@ -29,10 +29,19 @@ pub(crate) async fn run(session: &Session, subcommand: Transaction) -> Result<()
             let view = views::transaction(describe(session, &admin, &name).await?);
             output::show(session.format(), &view, description)
         }
-        Transaction::Abort { name } => {
+        Transaction::Abort { name, dry_run } => {
             let transaction = describe(session, &admin, &name).await?;
             let state = transaction.state;
-            let aborted = abort(session, &admin, transaction).await?;
+            let aborted = match (plan_abort(transaction), dry_run) {
+                (Some((_, loss)), true) => return session.preview(&loss),
+                (Some((started_at_ms, loss)), false) => {
+                    session.confirm(&loss)?;
+                    // The producer may have begun another transaction while the prompt was waiting.
+                    let aborted = admin.abort_transaction_started_at(&name, started_at_ms);
+                    session.with_timeout(&format!("aborting transaction '{name}'"), aborted).await?
+                }
+                (None, _) => false,
+            };
             match session.format() {
                 Format::Table if aborted => notice(&format!("aborted transaction '{name}'")),
                 Format::Table => {
@@ -83,27 +92,18 @@ async fn describe(
     session.with_timeout(&context, admin.describe_transaction(name)).await
 }
 
-/// Aborts the ongoing transaction, and returns whether there was one.
-async fn abort(
-    session: &Session,
-    admin: &Admin,
-    transaction: TransactionDescription,
-) -> Result<bool, Failure> {
+/// Returns when the ongoing transaction started, if there is one, and what aborting it does.
+fn plan_abort(transaction: TransactionDescription) -> Option<(i64, String)> {
     let is_ongoing = transaction.state == TransactionState::Ongoing;
     let summary = views::transaction(transaction).summary;
     let name = &summary.name;
-    let Some(started_at_ms) = summary.started_at_ms.filter(|_| is_ongoing) else {
-        return Ok(false);
-    };
+    let started_at_ms = summary.started_at_ms.filter(|_| is_ongoing)?;
     let loss = format!(
         "aborts transaction '{name}', which has been open for {}, and discards what it wrote to {}",
         human_duration_ms(summary.open_ms.unwrap_or_default()),
         output::count(summary.partition_count, "partition"),
     );
-    session.confirm(&loss)?;
-    // The producer may have begun another transaction while the prompt was waiting.
-    let aborted = admin.abort_transaction_started_at(name, started_at_ms);
-    session.with_timeout(&format!("aborting transaction '{name}'"), aborted).await
+    Some((started_at_ms, loss))
 }
 
 fn why_not_aborted(name: &str, state: TransactionState) -> String {

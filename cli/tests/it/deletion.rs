@@ -197,8 +197,12 @@ fn dry_runs_change_nothing_even_with_yes() {
             .success()
     );
     cluster.run_ok(&["consume", "orders", "-g", "g", "-n", "1"]);
+    cluster.run_ok(&["user", "add", "ada"]);
+    let schema = cluster.dir.path().join("order.avsc");
+    std::fs::write(&schema, "\"int\"").unwrap();
+    cluster.run_ok(&["schema", "register", "order", schema.to_str().unwrap()]);
     let state = || {
-        ["consume orders", "queue messages q", "group list", "schedule list"]
+        ["consume orders", "queue messages q", "group list", "schedule list", "export"]
             .map(|line| cluster.run_ok(&Vec::from_iter(line.split(' '))).lines().count())
     };
     let before = state();
@@ -210,6 +214,17 @@ fn dry_runs_change_nothing_even_with_yes() {
         ("group delete g", "without --dry-run"),
         ("group reset-offsets g --to end", "nothing was changed"),
         ("schedule cancel s", "selected 1 schedule"),
+        ("topic alter orders -c retention.ms=1 -p 9", "changes topic 'orders', and deletes"),
+        ("queue alter q --filter key=a --discard-waiting", "changes queue 'q', and discards"),
+        ("queue skip q --all", "without --dry-run"),
+        ("queue redrive q", "redrives 0 dead letters"),
+        ("queue dismiss q", "gives up on 0 dead letters"),
+        ("user remove ada", "removes user 'ada'"),
+        ("schema delete order", "soft-deletes version 1"),
+        ("cluster remove-node 1", "removes it permanently"),
+        ("cluster add-node 1", "discards the replicas"),
+        ("cluster replace-replica orders -p 0 --node 1", "discards node 1's replica"),
+        ("cluster lost-events --delete --node 1 --discard-events", "deletes all that is set aside"),
         ("schedule cancel --topic orders", "selected 1 schedule"),
     ] {
         let output = cluster.cli(&Vec::from_iter(line.split(' ').chain(["--dry-run", "--yes"])));
@@ -217,6 +232,10 @@ fn dry_runs_change_nothing_even_with_yes() {
             output.status.success() && stderr(&output).contains(expected),
             "{line}: {output:?}"
         );
+    }
+    for line in ["user remove bob", "schema delete order --permanent", "cluster remove-node 2"] {
+        let output = cluster.cli(&Vec::from_iter(line.split(' ').chain(["--dry-run"])));
+        assert!(!output.status.success() && !stderr(&output).contains("--dry-run"), "{output:?}");
     }
     assert_eq!(state(), before);
     for is_deleted in [true, false] {

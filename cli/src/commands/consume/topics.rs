@@ -14,8 +14,9 @@ use super::search::{self, Search};
 use super::{Style, isolation, write_event};
 use crate::args::Consume;
 use crate::commands::offsets::Bounds;
+use crate::commands::topic::check_partitions;
 use crate::commands::{Session, diagnosis};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::{notice, quiet_on_broken_pipe};
 use crate::position::{Position, as_unix_time_ms};
 
@@ -98,10 +99,7 @@ impl<'a> TopicReader<'a> {
         let admin = client.admin();
         let topic = session.with_timeout("looking up the topic", admin.get_topic(name)).await?;
         let all: Vec<u32> = topic.partitions.iter().map(|partition| partition.partition).collect();
-        if let Some(missing) = consume.partitions.iter().find(|number| !all.contains(number)) {
-            let message = format!("'{name}' has no partition {missing}: it has {}", all.len());
-            return Err(Failure::new(Exit::NotFound, message));
-        }
+        check_partitions(all.len(), &consume.partitions).map_err(|it| it.context(name))?;
         let partitions = if consume.partitions.is_empty() { &all } else { &consume.partitions };
         Bounds::reject_time(session, &admin, name, partitions, position).await?;
         let source = Source { admin: &admin, topic: name, isolation: isolation(consume) };

@@ -67,14 +67,19 @@ pub(super) async fn fail_over(
     session: &Session,
     admin: &Admin,
     stop: MirrorStop,
+    is_dry_run: bool,
 ) -> Result<(), Failure> {
     let MirrorStop { name, topics } = stop;
-    if !session.yes {
+    if is_dry_run || !session.yes {
         let mirror = describe(session, admin, &name).await?;
         let mirror = warn_about_findings(session, admin, mirror, &topics).await;
         let read_only = selected(&mirror, &topics).filter(|it| !it.is_stopped()).count();
         let read_only = count(read_only, "topic");
-        session.confirm(&format!("permanently stops copying {read_only}; {}", loss(&mirror)))?;
+        let effect = format!("permanently stops copying {read_only}; {}", loss(&mirror));
+        if is_dry_run {
+            return session.preview(&effect);
+        }
+        session.confirm(&effect)?;
     }
     let stopped = admin.fail_over_mirror(&name, &topics);
     let stopped = session.with_timeout(&format!("failing over mirror '{name}'"), stopped).await;

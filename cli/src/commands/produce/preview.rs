@@ -6,7 +6,8 @@ use highwater_client::{Record, SendError, TopicDescription};
 
 use super::records::{InputPosition, Records};
 use crate::commands::Session;
-use crate::failure::{Exit, Failure};
+use crate::commands::topic::check_partitions;
+use crate::failure::Failure;
 use crate::output::{self, count, notice, table};
 use crate::views::InputRecordView;
 
@@ -31,16 +32,14 @@ impl TopicLimits {
     pub(super) fn check(self, position: InputPosition, record: &Record) -> Result<(), Failure> {
         let Self { partitions, default_partition, record_bytes_max: bytes_max } = self;
         let (partition, bytes) = (record.partition.or(default_partition), record.payload_bytes());
-        let failure = match partition {
-            Some(partition) if partition as usize >= partitions => {
-                let message =
-                    format!("the topic has no partition {partition}: it has {partitions}");
-                Failure::new(Exit::NotFound, message)
+        let checked = check_partitions(partitions, partition.as_slice()).and_then(|()| {
+            if bytes > bytes_max {
+                Err(SendError::TooLarge { bytes, bytes_max }.into())
+            } else {
+                Ok(())
             }
-            _ if bytes > bytes_max => SendError::TooLarge { bytes, bytes_max }.into(),
-            _ => return Ok(()),
-        };
-        Err(failure.context(&position.to_string()))
+        });
+        checked.map_err(|failure| failure.context(&position.to_string()))
     }
 }
 

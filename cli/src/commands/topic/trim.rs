@@ -9,6 +9,7 @@ use highwater_client::{Admin, FetchOptions, Isolation, Start, reason};
 use super::CONCURRENT_REQUESTS;
 use crate::args::Trim;
 use crate::commands::offsets::Bounds;
+use crate::commands::topic::check_partitions;
 use crate::commands::{Session, losses};
 use crate::env;
 use crate::failure::{Exit, Failure};
@@ -84,10 +85,7 @@ async fn select_partitions(
     }
     let topic = session.with_timeout(&format!("trimming '{name}'"), admin.get_topic(name)).await?;
     let all: Vec<u32> = topic.partitions.iter().map(|it| it.partition).collect();
-    if let Some(missing) = partitions.iter().find(|it| !all.contains(it)) {
-        let message = format!("'{name}' has no partition {missing}: it has {}", all.len());
-        return Err(Failure::new(Exit::NotFound, message));
-    }
+    check_partitions(all.len(), partitions).map_err(|it| it.context(name))?;
     let selected = if partitions.is_empty() { all } else { partitions.clone() };
     if selected.len() > 1 && matches!(to, Start::Offset(_)) {
         return Err(Failure::usage("an offset belongs to one partition")

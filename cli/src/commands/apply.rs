@@ -89,22 +89,30 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     }
     let batches = steps.chunk_by(can_share_request).flat_map(|chunk| chunk.chunks(RULE_STEPS_MAX));
     let mut applied: Vec<&Step> = Vec::new();
-    for batch in batches {
-        if mirrors::holds_back(session, &client.admin(), &applied, &batch[0]).await? {
-            continue;
+    let execution = async {
+        for batch in batches {
+            if mirrors::holds_back(session, &client.admin(), &applied, &batch[0]).await? {
+                continue;
+            }
+            execute(session, &client, batch).await.map_err(|failure| match applied.len() {
+                0 => failure,
+                _ => failure.and_hint(
+                    "the steps printed above were applied; run the command again to apply the rest",
+                ),
+            })?;
+            applied.extend(batch);
+            if format == Format::Table {
+                output::print(&batch.iter().map(|step| step.lines(width, "")).collect::<String>())?;
+            }
         }
-        execute(session, &client, batch).await.map_err(|failure| match applied.len() {
-            0 => failure,
-            _ => failure.and_hint(
-                "the steps printed above were applied; run the command again to apply the rest",
-            ),
-        })?;
-        applied.extend(batch);
-        if format == Format::Table {
-            output::print(&batch.iter().map(|step| step.lines(width, "")).collect::<String>())?;
-        }
+        Ok::<(), Failure>(())
+    };
+    let outcome = execution.await;
+    // The rules may have been applied although a later step failed.
+    if outcome.is_ok() || !applied.is_empty() {
+        super::acl::warn_of_ineffective_rules(session, &client.admin(), principals).await;
     }
-    super::acl::warn_of_ineffective_rules(session, &client.admin(), principals).await;
+    outcome?;
     match format {
         Format::Table => Ok(()),
         _ => output::show(format, &applied, |_| String::new()),

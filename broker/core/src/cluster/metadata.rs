@@ -40,7 +40,7 @@ use super::placement::throttle::ReplicationRates;
 use super::registry::Registry;
 use super::settings::cluster_config::ClusterConfig;
 use super::settings::group_config::GroupConfig;
-use super::topic_config::{self};
+use super::topic_config;
 use super::view::mirrors::MirrorCatalog;
 use super::view::queues::QueueCatalog;
 use super::view::remote_ownership::OwnershipChange;

@@ -28,15 +28,16 @@ pub(super) enum Agreement {
     Failed(Duration, TieringError),
 }
 
-/// What the other live nodes made of this node's probe. Those that cannot look are left out.
+/// Which of the other live nodes can read the test object that this node has written to its store.
+/// Nodes without a store are not counted.
 #[derive(Default)]
-struct Votes {
+struct ProbeResults {
     found: usize,
     not_found: Vec<NodeId>,
     unknown: Vec<NodeId>,
 }
 
-impl Votes {
+impl ProbeResults {
     /// Returns why node `own` must not use its store, unless it is certain to be in the majority.
     fn objection(&self, own: NodeId) -> Option<String> {
         let list = |nodes: &[NodeId]| -> String {
@@ -116,18 +117,20 @@ impl Shared {
         let check_id: u64 = self.random.lock().random();
         self.write_probe(check_id).await?;
         let calls: Vec<_> = peers.iter().map(|peer| self.ask_for_probe(*peer, check_id)).collect();
-        let mut votes = Votes::default();
+        let mut results = ProbeResults::default();
         for (response, peer) in join_all(calls).await.into_iter().zip(peers) {
             match response.filter(|response| response.error.is_empty()) {
-                None => votes.unknown.push(peer),
+                None => results.unknown.push(peer),
                 Some(response) if !response.has_store => {}
-                Some(response) if response.found_node_ids.is_empty() => votes.not_found.push(peer),
-                Some(_) => votes.found += 1,
+                Some(response) if response.found_node_ids.is_empty() => {
+                    results.not_found.push(peer)
+                }
+                Some(_) => results.found += 1,
             }
         }
         // A store that rejects deletions must not stop the uploads.
         _ = self.delete_probe(check_id).await;
-        votes.objection(own).map_or(Ok(()), |why| Err(TieringError::Blocked(why)))
+        results.objection(own).map_or(Ok(()), |why| Err(TieringError::Blocked(why)))
     }
 
     async fn ask_for_probe(&self, peer: NodeId, check_id: u64) -> Option<CallRemoteResponse> {
@@ -181,7 +184,7 @@ mod tests {
             (0, vec![], vec![2, 3], false),
             (1, vec![2], vec![3], false),
         ] {
-            let objection = Votes { found, not_found, unknown }.objection(1);
+            let objection = ProbeResults { found, not_found, unknown }.objection(1);
             assert_eq!(objection.is_none(), may_upload, "{objection:?}");
         }
     }

@@ -9,60 +9,13 @@ use futures::future::join_all;
 use highwater_broker::Broker;
 use highwater_broker::config::Config;
 use highwater_client::{Client, GroupOffset, NewTopic};
+use highwater_testing::proxy::Proxy;
 use highwater_testing::{free_address, soon, until};
 use rcgen::SanType;
 use tempfile::TempDir;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use crate::certs::TestCa;
 use crate::{stderr, stdout};
-
-/// Forwards each connection to the next of its targets.
-struct Forwarder {
-    address: SocketAddr,
-    targets: watch::Sender<Vec<SocketAddr>>,
-    _task: JoinSet<()>,
-}
-
-impl Forwarder {
-    async fn start(targets: Vec<SocketAddr>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let (targets, current) = watch::channel(targets);
-        let mut task = JoinSet::new();
-        task.spawn(async move {
-            let mut connections = JoinSet::new();
-            for turn in 0_usize.. {
-                let (client, _) = listener.accept().await.unwrap();
-                connections.spawn(forward(client, turn, current.clone()));
-            }
-        });
-        Self { address, targets, _task: task }
-    }
-
-    /// Closes all connections, and forwards new ones to `targets`.
-    fn reset(&self, targets: Vec<SocketAddr>) {
-        self.targets.send_replace(targets);
-    }
-}
-
-async fn forward(
-    mut client: TcpStream,
-    turn: usize,
-    mut targets: watch::Receiver<Vec<SocketAddr>>,
-) {
-    let target = targets.borrow_and_update().iter().copied().cycle().nth(turn);
-    let Some(target) = target else { return };
-    let Ok(mut broker) = TcpStream::connect(target).await else { return };
-    tokio::select! {
-        // No request passes after a reset.
-        biased;
-        _ = targets.changed() => {}
-        _ = tokio::io::copy_bidirectional(&mut client, &mut broker) => {}
-    }
-}
 
 /// Brokers with any advertised address. A `highwater_testing::Cluster` advertises its proxies.
 struct Nodes {
@@ -96,9 +49,9 @@ impl Nodes {
         self.brokers.iter().map(Broker::client_addr).collect()
     }
 
-    /// Maps a port to each node. Returns the forwarders and their addresses as a list of servers.
-    async fn map_ports(&self) -> (Vec<Forwarder>, String) {
-        let starting = self.addresses().into_iter().map(|address| Forwarder::start(vec![address]));
+    /// Maps a port to each node. Returns the proxies and their addresses as a list of servers.
+    async fn map_ports(&self) -> (Vec<Proxy>, String) {
+        let starting = self.addresses().into_iter().map(|address| Proxy::to(vec![address]));
         let ports = join_all(starting).await;
         let servers: Vec<String> = ports.iter().map(|port| port.address.to_string()).collect();
         (ports, servers.join(","))
@@ -239,7 +192,7 @@ async fn load_balancer_is_not_mistaken_for_one_node() {
         let offsets = [GroupOffset { topic: "orders".into(), partition: 0, offset: 0 }];
         direct.admin().commit_group_offsets(&format!("group-{number}"), &offsets).await.unwrap();
     }
-    let balancer = Forwarder::start(addresses.clone()).await;
+    let balancer = Proxy::to(addresses.clone()).await;
     let connect = async || Client::connect(&balancer.address.to_string()).await.unwrap();
     for _ in 0..3 {
         // Publishing opens a second connection, which reaches another node.

@@ -41,6 +41,8 @@ mod faults;
 mod injected_errors;
 mod node;
 mod ports;
+#[doc(hidden)]
+pub mod proxy;
 mod queues;
 mod schedules;
 mod transactions;

@@ -1,6 +1,5 @@
 //! Tests how the client handles proxy responses and HTTP/2 errors, using a minimal scripted HTTP/2
 //! peer.
-#![expect(clippy::disallowed_methods, reason = "the test proxy spawns real tasks")]
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,10 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use highwater_client::{AdminError, BreakerPolicy, Client, NewTopic};
-use highwater_testing::until;
+use highwater_testing::{proxy, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::net::TcpStream;
 
 use crate::fake::{Fake, TOPIC, soon};
 
@@ -50,8 +48,7 @@ const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
 struct Proxy {
-    address: SocketAddr,
-    script: watch::Sender<Script>,
+    server: proxy::Proxy<Script>,
     /// The number of scripted responses sent.
     responses: Arc<AtomicUsize>,
     /// The number of pings received.
@@ -60,42 +57,19 @@ struct Proxy {
 
 impl Proxy {
     async fn start(upstream: SocketAddr) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let (script, seen) = watch::channel(Script::Pass);
         let (responses, pings) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let counts = (Arc::clone(&responses), Arc::clone(&pings));
-        tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                let (mut seen, counts) = (seen.clone(), counts.clone());
-                tokio::spawn(async move {
-                    let script = *seen.borrow_and_update();
-                    let serving = async {
-                        // Either side may disconnect at any time.
-                        _ = match script {
-                            Script::Pass => forward(client, upstream).await,
-                            script => respond(client, script, &counts).await,
-                        };
-                    };
-                    tokio::select! {
-                        () = serving => {}
-                        _ = seen.changed() => {}
-                    }
-                });
+        let serve = move |client, _, script| {
+            let counts = counts.clone();
+            async move {
+                match script {
+                    Script::Pass => proxy::forward(client, upstream).await,
+                    script => respond(client, script, &counts).await,
+                }
             }
-        });
-        Self { address, script, responses, pings }
+        };
+        Self { server: proxy::Proxy::start(Script::Pass, serve).await, responses, pings }
     }
-
-    /// Closes existing connections and applies `script` to new ones.
-    fn set_script(&self, script: Script) {
-        self.script.send_replace(script);
-    }
-}
-
-async fn forward(mut client: TcpStream, upstream: SocketAddr) -> std::io::Result<()> {
-    let mut broker = TcpStream::connect(upstream).await?;
-    tokio::io::copy_bidirectional(&mut client, &mut broker).await.map(drop)
 }
 
 fn frame(kind: u8, flags: u8, stream: [u8; 4], payload: &[u8]) -> Vec<u8> {
@@ -167,10 +141,11 @@ async fn behind_a_proxy() -> (Fake, Proxy, Client) {
     let fake = Fake::start(1, 1).await;
     let broker = fake.world.lock().addresses[0];
     let proxy = Proxy::start(broker).await;
-    fake.world.lock().addresses[0] = proxy.address;
+    fake.world.lock().addresses[0] = proxy.server.address;
     // Disable the circuit breaker, so that each call returns its own error.
     let breaker = BreakerPolicy { calls_min: u32::MAX, ..BreakerPolicy::default() };
-    let builder = Client::builder().servers(proxy.address.to_string()).connection_breaker(breaker);
+    let builder =
+        Client::builder().servers(proxy.server.address.to_string()).connection_breaker(breaker);
     let client = soon(builder.request_timeout(Duration::from_secs(2)).connect()).await.unwrap();
     (fake, proxy, client)
 }
@@ -194,7 +169,7 @@ async fn proxy_responses_map_to_the_right_errors() {
         cases.push((Script::Bare(status), "CONNECTION", true, true));
     }
     for (script, reason, retriable, may_have_been_written) in cases {
-        proxy.set_script(script);
+        proxy.server.reset(script);
         // The first call may still use a connection that was closed.
         until(format_args!("{script:?} is read as {reason}"), async || {
             let before = proxy.responses.load(Ordering::SeqCst);
@@ -224,14 +199,14 @@ async fn calls_and_events_resume_when_the_proxy_recovers() {
     .into_iter()
     .enumerate()
     {
-        proxy.set_script(script);
+        proxy.server.reset(script);
         let before = proxy.responses.load(Ordering::SeqCst);
         let recovery = async {
             until("the proxy's first error response", async || {
                 proxy.responses.load(Ordering::SeqCst) > before
             })
             .await;
-            proxy.set_script(Script::Pass);
+            proxy.server.reset(Script::Pass);
         };
         let sent = async { producer.send(number.to_string()).await?.await };
         let (info, sent, ()) = futures::join!(soon(admin.cluster_info()), soon(sent), recovery);
@@ -245,7 +220,7 @@ async fn calls_and_events_resume_when_the_proxy_recovers() {
 #[ignore = "needs more time"]
 async fn idle_connection_sends_no_pings() {
     let (_fake, proxy, client) = behind_a_proxy().await;
-    proxy.set_script(Script::Bare(503));
+    proxy.server.reset(Script::Bare(503));
     let before = proxy.responses.load(Ordering::SeqCst);
     until("a connection", async || {
         _ = client.admin().cluster_info().await;

@@ -11,8 +11,9 @@ use futures::FutureExt;
 use highwater_proto::pubsub::v1::pub_sub_service_client::PubSubServiceClient;
 use highwater_proto::pubsub::v1::{Event, PublishRequest};
 use highwater_testing::free_address;
+use highwater_testing::proxy::{Proxy, forward};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 use tonic_health::pb::HealthCheckRequest;
@@ -44,22 +45,19 @@ async fn poll_readiness(readiness: Readiness, index: usize, address: String) {
 
 /// Connects each client to the first ready node, so that restarts move the publishers. It
 /// leaves open connections alone.
-async fn balance(listener: TcpListener, readiness: Readiness, nodes: [String; 3]) {
-    let mut connections = JoinSet::new();
-    loop {
-        let (mut client, _) = listener.accept().await.unwrap();
-        let first_ready = || readiness.iter().position(|it| it.load(Ordering::SeqCst));
-        let index = loop {
-            match first_ready() {
-                Some(index) => break index,
-                None => tokio::time::sleep(INTERVAL).await,
+async fn balance(readiness: &Readiness, nodes: [String; 3]) -> Proxy<Readiness> {
+    let serve = move |client, _, readiness: Readiness| {
+        let nodes = nodes.clone();
+        async move {
+            loop {
+                match readiness.iter().position(|it| it.load(Ordering::SeqCst)) {
+                    Some(index) => return forward(client, &nodes[index]).await,
+                    None => tokio::time::sleep(INTERVAL).await,
+                }
             }
-        };
-        let mut node = TcpStream::connect(&nodes[index]).await.unwrap();
-        client.set_nodelay(true).and_then(|()| node.set_nodelay(true)).unwrap();
-        connections
-            .spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut node).await });
-    }
+        }
+    };
+    Proxy::start(Arc::clone(readiness), serve).await
 }
 
 /// What the publishers share with the test.
@@ -159,12 +157,9 @@ async fn rolling_restart_fails_no_publish() {
     for (index, node) in cluster.nodes.iter().enumerate() {
         balancer.spawn(poll_readiness(Arc::clone(&readiness), index, node.http_address.clone()));
     }
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    publishers.spawn(publish_over_grpc(listener.local_addr().unwrap(), Arc::clone(&progress)));
-    balancer.spawn(balance(listener, Arc::clone(&readiness), grpc.clone()));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    publishers.spawn(publish_over_http(listener.local_addr().unwrap(), Arc::clone(&progress)));
-    balancer.spawn(balance(listener, Arc::clone(&readiness), web));
+    let proxies = [balance(&readiness, grpc.clone()).await, balance(&readiness, web).await];
+    publishers.spawn(publish_over_grpc(proxies[0].address, Arc::clone(&progress)));
+    publishers.spawn(publish_over_http(proxies[1].address, Arc::clone(&progress)));
 
     for (index, node) in cluster.nodes.iter_mut().enumerate() {
         let is_chosen = || std::future::ready(readiness[index].load(Ordering::SeqCst));

@@ -1,6 +1,7 @@
 //! Broken and slow links: two nodes connect through a third, a node without any link loses no event,
 //! and health tells the truth.
 
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,12 +13,12 @@ use highwater_proto::internal::{TunnelRequest, TunnelResponse};
 use highwater_proto::v1;
 use highwater_proto::v1::health_service_client::HealthServiceClient;
 use highwater_testing::free_address;
+use highwater_testing::proxy::{Proxy, connect};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tonic::{Code, Request, Status, Streaming};
 
 use super::nodes::{Nodes, RETRY_BACKOFF, index_of};
@@ -37,7 +38,7 @@ struct Network {
     nodes: Vec<Process>,
     /// For each node, what its proxy does wrong.
     faults: Vec<watch::Sender<Faults>>,
-    _proxies: JoinSet<()>,
+    _proxies: Vec<Proxy<()>>,
     _dir: TempDir,
 }
 
@@ -55,13 +56,17 @@ impl Network {
     }
 
     async fn start_with(count: u64, pki: Option<&TestPki>, passes: Passes) -> Self {
-        let (dir, mut proxies) = (tempfile::tempdir().unwrap(), JoinSet::new());
+        let (dir, mut proxies) = (tempfile::tempdir().unwrap(), Vec::new());
         let (mut seeds, mut internal, mut faults) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..count {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let (upstream, fault) = (free_address(), watch::Sender::default());
-            seeds.push(listener.local_addr().unwrap().to_string());
-            proxies.spawn(proxy(listener, upstream.clone(), passes, fault.subscribe()));
+            let (to, current) = (upstream.clone(), fault.subscribe());
+            let proxy = Proxy::start((), move |from, _, ()| {
+                pass(from, to.clone(), passes, current.clone())
+            })
+            .await;
+            seeds.push(proxy.address.to_string());
+            proxies.push(proxy);
             internal.push(upstream);
             faults.push(fault);
         }
@@ -195,45 +200,36 @@ enum Passes {
     OnlyHttp2,
 }
 
-async fn proxy(
-    listener: TcpListener,
+async fn pass(
+    mut from: TcpStream,
     upstream: String,
     passes: Passes,
-    faults: watch::Receiver<Faults>,
-) {
-    let mut connections = JoinSet::new();
-    while let Ok((mut from, caller)) = listener.accept().await {
-        while connections.try_join_next().is_some() {}
-        let (upstream, mut faults, delay) = (upstream.clone(), faults.clone(), faults.clone());
-        let own = listener.local_addr().unwrap();
-        connections.spawn(async move {
-            let mut first = [0];
-            if passes == Passes::OnlyHttp2 && from.peek(&mut first).await.is_ok() && first != *b"P"
-            {
-                return;
-            }
-            let Ok(mut to) = TcpStream::connect(upstream).await else { return };
-            _ = (from.set_nodelay(true), to.set_nodelay(true));
-            let is_blocked = |it: &Faults| it.blocked.iter().any(|pid| owns(*pid, caller, own));
-            let (from, to) = (from.split(), to.split());
-            let both =
-                async { tokio::try_join!(copy(from.0, to.1, &delay), copy(to.0, from.1, &delay)) };
-            tokio::select! {
-                biased;
-                _ = faults.wait_for(is_blocked) => {}
-                _ = both => return,
-            }
-            // Both sockets stay open, so that neither node gets an error.
-            _ = faults.wait_for(|it| it.blocked.is_empty()).await;
-        });
+    mut faults: watch::Receiver<Faults>,
+) -> io::Result<()> {
+    let (caller, own, delay) = (from.peer_addr()?, from.local_addr()?, faults.clone());
+    let mut first = [0];
+    if passes == Passes::OnlyHttp2 && from.peek(&mut first).await.is_ok() && first != *b"P" {
+        return Ok(());
     }
+    let mut to = connect(upstream).await?;
+    let is_blocked = |it: &Faults| it.blocked.iter().any(|pid| owns(*pid, caller, own));
+    let (from, to) = (from.split(), to.split());
+    let both = async { tokio::try_join!(copy(from.0, to.1, &delay), copy(to.0, from.1, &delay)) };
+    tokio::select! {
+        biased;
+        _ = faults.wait_for(is_blocked) => {}
+        copied = both => return copied.map(drop),
+    }
+    // Both sockets stay open, so that neither node gets an error.
+    _ = faults.wait_for(|it| it.blocked.is_empty()).await;
+    Ok(())
 }
 
 async fn copy(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     faults: &watch::Receiver<Faults>,
-) -> std::io::Result<()> {
+) -> io::Result<()> {
     let mut buffer = vec![0; 8 << 10];
     while let count @ 1.. = from.read(&mut buffer).await? {
         let delay = faults.borrow().delay;

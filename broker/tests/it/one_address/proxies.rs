@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use highwater_testing::proxy::{Proxy, connect, forward_in_turn};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 /// What a proxy does with its connections.
@@ -20,63 +20,21 @@ pub(super) enum Mode {
     Calls(Vec<SocketAddr>),
 }
 
-pub(super) struct Proxy {
-    pub(super) address: String,
-    mode: watch::Sender<Mode>,
-    _task: JoinSet<()>,
-}
-
-impl Proxy {
-    pub(super) async fn start(mode: Mode) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let (mode, current) = watch::channel(mode);
-        let mut task = JoinSet::new();
-        task.spawn(async move {
-            let mut connections = JoinSet::new();
-            for turn in 0_usize.. {
-                let (client, _) = listener.accept().await.unwrap();
-                let mut changes = current.clone();
-                let mode = changes.borrow_and_update().clone();
-                connections.spawn(async move {
-                    tokio::select! {
-                        _ = changes.changed() => {}
-                        _ = serve(client, turn, mode) => {}
-                    }
-                });
-            }
-        });
-        Self { address, mode, _task: task }
-    }
-
-    /// Closes all connections, and treats new ones according to `mode`.
-    pub(super) fn reset(&self, mode: Mode) {
-        self.mode.send_replace(mode);
-    }
-}
-
-async fn serve(mut client: TcpStream, turn: usize, mode: Mode) -> Option<()> {
-    client.set_nodelay(true).ok()?;
-    match mode {
-        Mode::Silent => std::future::pending().await,
-        Mode::Connections(targets) => {
-            let mut broker = connect(*targets.iter().cycle().nth(turn)?).await?;
-            tokio::io::copy_bidirectional(&mut client, &mut broker).await.ok().map(drop)
+pub(super) async fn start(mode: Mode) -> Proxy<Mode> {
+    let serve = |client, turn, mode| async move {
+        match mode {
+            Mode::Silent => std::future::pending().await,
+            Mode::Connections(targets) => forward_in_turn(client, turn, targets).await.ok(),
+            Mode::Calls(targets) => balance_calls(client, turn, targets).await,
         }
-        Mode::Calls(targets) => balance_calls(client, turn, targets).await,
-    }
-}
-
-async fn connect(target: SocketAddr) -> Option<TcpStream> {
-    let broker = TcpStream::connect(target).await.ok()?;
-    broker.set_nodelay(true).ok()?;
-    Some(broker)
+    };
+    Proxy::start(mode, serve).await
 }
 
 async fn balance_calls(client: TcpStream, first: usize, targets: Vec<SocketAddr>) -> Option<()> {
     let (mut tasks, mut brokers) = (JoinSet::new(), Vec::new());
     for target in targets {
-        let (broker, connection) = h2::client::handshake(connect(target).await?).await.ok()?;
+        let (broker, connection) = h2::client::handshake(connect(target).await.ok()?).await.ok()?;
         tasks.spawn(async move { connection.await.ok() });
         brokers.push(broker);
     }

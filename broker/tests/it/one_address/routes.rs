@@ -9,7 +9,7 @@ use highwater_client::queue::NewQueue;
 use highwater_client::{Client, Start};
 use highwater_testing::soon;
 
-use super::proxies::{Mode, Proxy};
+use super::proxies::{self, Mode};
 use super::{Nodes, publish_to_each_partition};
 
 /// Publishes to every node, and reads the events back in a group and from a queue.
@@ -32,23 +32,25 @@ async fn use_every_node(servers: &str, nodes: &Nodes, topic: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_all_advertise_a_load_balancer_are_usable() {
-    let balancer = Proxy::start(Mode::Silent).await;
+    let balancer = proxies::start(Mode::Silent).await;
     let nodes =
-        Nodes::start(|_, config| config.listen.advertise = Some(balancer.address.clone())).await;
+        Nodes::start(|_, config| config.listen.advertise = Some(balancer.address.to_string()))
+            .await;
     for topic in ["by-connection", "by-call"] {
         nodes.create_topic(topic).await;
     }
     balancer.reset(Mode::Connections(nodes.addresses()));
-    use_every_node(&balancer.address, &nodes, "by-connection").await;
+    use_every_node(&balancer.address.to_string(), &nodes, "by-connection").await;
     balancer.reset(Mode::Calls(nodes.addresses()));
-    use_every_node(&balancer.address, &nodes, "by-call").await;
+    use_every_node(&balancer.address.to_string(), &nodes, "by-call").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn advertised_addresses_may_lead_to_another_node_or_cluster() {
     let other = Nodes::start_some(1, |_, _| {}).await;
-    let to_first = Proxy::start(Mode::Silent).await;
-    let advertised = [None, Some(to_first.address.clone()), Some(other.addresses()[0].to_string())];
+    let to_first = proxies::start(Mode::Silent).await;
+    let advertised =
+        [None, Some(to_first.address.to_string()), Some(other.addresses()[0].to_string())];
     let nodes =
         Nodes::start(|index, config| config.listen.advertise.clone_from(&advertised[index])).await;
     to_first.reset(Mode::Connections(vec![nodes.addresses()[0]]));
@@ -63,14 +65,14 @@ async fn advertised_addresses_may_lead_to_another_node_or_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn events_keep_their_order_from_one_entry_to_the_next_and_back_to_a_direct_route() {
     static NOTES: AtomicUsize = AtomicUsize::new(0);
-    let advertised = join_all((0..3).map(|_| Proxy::start(Mode::Silent))).await;
+    let advertised = join_all((0..3).map(|_| proxies::start(Mode::Silent))).await;
     let nodes = Nodes::start(|index, config| {
-        config.listen.advertise = Some(advertised[index].address.clone());
+        config.listen.advertise = Some(advertised[index].address.to_string());
     })
     .await;
     let partition = nodes.create_topic("orders").await[2];
     let tunnel_to = |index: usize| Mode::Connections(vec![nodes.addresses()[index]]);
-    let tunnels = [Proxy::start(tunnel_to(0)).await, Proxy::start(tunnel_to(1)).await];
+    let tunnels = [proxies::start(tunnel_to(0)).await, proxies::start(tunnel_to(1)).await];
     let builder = Client::builder()
         .servers(format!("{},{}", tunnels[0].address, tunnels[1].address))
         .metadata_age_max(Duration::from_millis(200))
@@ -78,7 +80,7 @@ async fn events_keep_their_order_from_one_entry_to_the_next_and_back_to_a_direct
     let client = builder.connect().await.unwrap();
     let admin = client.admin();
     let last = admin.cluster_info().await.unwrap().nodes.remove(2);
-    assert_eq!(last.address, advertised[2].address);
+    assert_eq!(last.address, advertised[2].address.to_string());
     let producer = client.producer("orders").topic_wait(Duration::from_secs(60)).build();
     let mut events = client.consumer("orders").start(Start::Earliest).subscribe().await.unwrap();
 
@@ -101,10 +103,10 @@ async fn events_keep_their_order_from_one_entry_to_the_next_and_back_to_a_direct
         }
     };
     tunnels[1].reset(Mode::Connections(Vec::new()));
-    soon("the first entry", publish_through(&tunnels[0].address)).await;
+    soon("the first entry", publish_through(&tunnels[0].address.to_string())).await;
     tunnels[1].reset(tunnel_to(1));
     tunnels[0].reset(Mode::Connections(Vec::new()));
-    soon("the second entry", publish_through(&tunnels[1].address)).await;
+    soon("the second entry", publish_through(&tunnels[1].address.to_string())).await;
     advertised[2].reset(tunnel_to(2));
     soon("the direct route", publish_through(&last.address)).await;
 

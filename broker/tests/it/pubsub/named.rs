@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_proto::pubsub::v1::{Delivery, Open, Outcome, Settlement, SubscribeRequest};
-use tokio::net::{TcpListener, TcpStream};
+use highwater_testing::proxy::Proxy;
 use tonic::{Code, Status};
 
 use super::{Stub, Subscriber, event, open, publish, stub};
@@ -126,22 +126,12 @@ async fn clean_shutdown_of_a_leader_or_of_the_streams_node_costs_no_delivery() {
 
 /// Receives `count` events on a new stream, and breaks its connection.
 async fn receive_and_crash(broker: &TestBroker, count: usize) -> Vec<Delivery> {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let proxy = async {
-        let (mut client, _) = listener.accept().await.unwrap();
-        let mut node = TcpStream::connect(broker.broker.client_addr()).await.unwrap();
-        tokio::io::copy_bidirectional(&mut client, &mut node).await
-    };
-    let receive = async {
-        let mut subscriber = subscribe(&mut stub(&address).await, 0).await;
-        (subscriber.receive(count).await, subscriber)
-    };
-    // The proxy is dropped before the subscriber, which therefore cannot close its stream cleanly.
-    let (held, _subscriber) = tokio::select! {
-        received = receive => received,
-        ended = proxy => panic!("the connection ended: {ended:?}"),
-    };
+    let proxy = Proxy::to(vec![broker.broker.client_addr()]).await;
+    let mut subscriber = subscribe(&mut stub(&proxy.address.to_string()).await, 0).await;
+    let held = subscriber.receive(count).await;
+    proxy.reset(Vec::new());
+    // A subscriber that is dropped earlier could still close its stream cleanly.
+    end(&mut subscriber).await.unwrap_err();
     held
 }
 

@@ -7,19 +7,19 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::BytesMut;
+use futures::future::OptionFuture;
 use highwater_broker::config::Config;
 use highwater_client::{Admin, Auth, Client};
 use highwater_proto::v1;
 use highwater_proto::v1::access_service_client::AccessServiceClient;
+use highwater_testing::proxy::{Proxy, forward};
 use kafka_protocol::messages::{
     ApiKey, DescribeUserScramCredentialsRequest, RequestHeader, RequestKind, ResponseHeader,
     ResponseKind, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
@@ -79,9 +79,8 @@ pub(super) enum Outcome {
 
 pub(crate) struct TestCluster {
     pub(crate) nodes: Nodes,
-    /// For each node, whether the other nodes can reach it.
-    links: Vec<watch::Sender<bool>>,
-    _relays: JoinSet<()>,
+    /// For each node, the proxy through which the others reach it. Its mode is whether they can.
+    links: Vec<Proxy<bool>>,
     _pki: TestPki,
 }
 
@@ -94,19 +93,21 @@ impl TestCluster {
             config.auth_metadata_age_ms_max = DELAY.as_millis().try_into().unwrap();
             change(config);
         });
-        let (pki, mut relays) = (TestPki::new(), JoinSet::new());
-        let (mut links, mut seeds) = (Vec::new(), Vec::new());
+        let (pki, mut links, mut seeds) = (TestPki::new(), Vec::new(), Vec::new());
         for index in 0..3 {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let (config, link) = (nodes.config(index), watch::Sender::new(true));
+            let config = nodes.config(index);
             pki.configure(config, &pki.node(index as u64 + 1));
-            seeds.push(listener.local_addr().unwrap().to_string());
+            let upstream: SocketAddr = config.listen.internal.parse().unwrap();
+            let serve = move |peer, _, is_up: bool| {
+                OptionFuture::from(is_up.then(|| forward(peer, upstream)))
+            };
+            let link = Proxy::start(true, serve).await;
+            seeds.push(link.address.to_string());
             config.listen.internal_advertise = seeds.last().cloned();
-            relays.spawn(relay(listener, config.listen.internal.clone(), link.subscribe()));
             links.push(link);
         }
         (0..3).for_each(|index| nodes.config(index).node.seeds.clone_from(&seeds));
-        Self { nodes, links, _relays: relays, _pki: pki }
+        Self { nodes, links, _pki: pki }
     }
 
     /// Starts a cluster without users.
@@ -127,7 +128,7 @@ impl TestCluster {
 
     /// Cuts a node off from incoming Raft traffic, or reconnects it. Clients can still reach it.
     pub(crate) fn set_reachable(&self, index: usize, is_reachable: bool) {
-        self.links[index].send_replace(is_reachable);
+        self.links[index].reset(is_reachable);
     }
 
     pub(super) async fn socket(&mut self, index: usize) -> Admin {
@@ -185,27 +186,6 @@ impl TestCluster {
             until(&what, || async { self.probe(index, protocol, credential).await == expected })
                 .await;
         }
-    }
-}
-
-async fn relay(listener: TcpListener, upstream: String, is_up: watch::Receiver<bool>) {
-    let mut connections = JoinSet::new();
-    while let Ok((mut from, _)) = listener.accept().await {
-        while connections.try_join_next().is_some() {}
-        let (upstream, mut is_up) = (upstream.clone(), is_up.clone());
-        let copy = async move {
-            let mut to = TcpStream::connect(upstream).await?;
-            from.set_nodelay(true)?;
-            to.set_nodelay(true)?;
-            tokio::io::copy_bidirectional(&mut from, &mut to).await
-        };
-        connections.spawn(async move {
-            tokio::select! {
-                biased;
-                _ = is_up.wait_for(|is_up| !is_up) => {}
-                _ = copy => {}
-            }
-        });
     }
 }
 

@@ -32,7 +32,7 @@ VALUES = {
             "enabled": True,
             "advertise": "{pod}.events.example.org:9420",
             "kafkaAdvertise": "{pod}.events.example.org:9092",
-            "annotations": {"example.org/pool": "events"},
+            "annotations": {"example.org/pool": "events", "example.org/hostname": "{pod}.events.example.org"},
         }
     },
     "service accounts": {
@@ -76,7 +76,7 @@ VALUES = {
     "with a role for S3": {
         "serviceAccount": {"create": True, "annotations": {"example.org/role": "events"}},
         "remote": {"url": "s3://events", "region": "eu-west-1", "credentials": "machine"},
-        "backup": {"url": "s3://backups", "schedule": "@daily", "credentials": "machine"},
+        "backup": {"url": "s3://backups", "schedule": "@daily", "credentials": "machine", "deadlineHours": 300},
         "serviceMonitor": {"enabled": True},
     },
     "configured": {
@@ -323,12 +323,40 @@ def the_config_check_sees_what_each_pod_would(chart: Chart) -> None:
     pod = job["spec"]["template"]["spec"]
     assert pod["volumes"][1:] == chart.pod.get("volumes", []) and pod["securityContext"] == chart.pod["securityContext"]
     assert pod.get("serviceAccountName") not in [it["metadata"]["name"] for it in chart.all("ServiceAccount")]
-    assert len(pod["containers"]) == chart.values["replicas"]
-    for number, container in enumerate(pod["containers"]):
-        own = [{"name": "HIGHWATER_CHECK_CLUSTER", "value": "true"}, {"name": "POD_NAME", "value": f"highwater-{number}"}]
-        assert container["env"] == own + chart.broker["env"][1:]
-        assert set(container["resources"]["requests"].values()) == {"0"}, "the check must fit on a full host"
-        assert all(container.get(key) == chart.broker.get(key) for key in ("image", "envFrom", "volumeMounts"))
+    assert (job["spec"]["completionMode"], job["spec"]["completions"]) == ("Indexed", chart.values["replicas"])
+    (container,) = pod["containers"]
+    cluster, index, name, *settings = container["env"]
+    assert cluster == {"name": "HIGHWATER_CHECK_CLUSTER", "value": "true"}
+    assert name == {"name": "POD_NAME", "value": f"highwater-$({index['name']})"}
+    assert settings == chart.broker["env"][1:]
+    assert set(container["resources"]["requests"].values()) == {"0"}, "the check must fit on a full host"
+    assert all(container.get(key) == chart.broker.get(key) for key in ("image", "envFrom", "volumeMounts"))
+
+
+def every_pod_is_admitted_like_a_broker(chart: Chart) -> None:
+    """scripts/kubernetes checks the resources against real LimitRanges and quotas."""
+    jobs = [it["spec"] for it in chart.all("Job")] + [it["spec"]["jobTemplate"]["spec"] for it in chart.all("CronJob")]
+    assert all(it.get("parallelism", 1) == 1 for it in jobs)
+    for pod in [it["template"]["spec"] for it in jobs] + [it["spec"] for it in chart.all("Pod")]:
+        for key in ("securityContext", "imagePullSecrets", "nodeSelector", "tolerations", "priorityClassName"):
+            assert pod.get(key) == chart.pod.get(key), key
+        assert len(pod["containers"]) == 1
+        for container in pod.get("initContainers", []) + pod["containers"]:
+            assert all(container[key] == chart.broker[key] for key in ("image", "imagePullPolicy", "securityContext"))
+            assert container["resources"]["limits"] == chart.broker["resources"].get("limits", {})
+
+
+def external_annotations_name_their_pod(chart: Chart) -> None:
+    for service in chart.all("Service"):
+        if pod := service["spec"]["selector"].get("statefulset.kubernetes.io/pod-name"):
+            expected = {key: value.replace("{pod}", pod) for key, value in chart.values["external"]["annotations"].items()}
+            assert service["metadata"].get("annotations", {}) == expected
+
+
+def a_long_backup_finishes_unless_it_has_a_deadline(chart: Chart) -> None:
+    for job in chart.all("CronJob"):
+        assert job["spec"]["concurrencyPolicy"] == "Forbid"
+        assert job["spec"]["jobTemplate"]["spec"].get("activeDeadlineSeconds", 0) == chart.values["backup"]["deadlineHours"] * 3600
 
 
 def external_clients_reach_unready_pods(chart: Chart) -> None:
@@ -416,6 +444,9 @@ RULES = [
     the_schema_registry_is_published_if_enabled,
     the_notes_name_what_a_certificate_must_cover,
     the_config_check_sees_what_each_pod_would,
+    every_pod_is_admitted_like_a_broker,
+    external_annotations_name_their_pod,
+    a_long_backup_finishes_unless_it_has_a_deadline,
     external_clients_reach_unready_pods,
     pod_settings_are_applied,
     each_pod_is_scraped_once,
@@ -535,7 +566,7 @@ def pod_script(pod: dict[str, Any], first_port: int, work: Path) -> str:
     for container in pod.get("initContainers", []) + pod["containers"]:
         words = []
         for source in container.get("envFrom", []):
-            words += [f'{key.name}="$(cat {key})"' for key in (secrets / source["secretRef"]["name"]).iterdir()]
+            words += [f'{key.name}="$(cat {key})"' for key in (secrets / source["secretRef"]["name"]).glob("*")]
         for variable in container["env"]:
             if "value" in variable:
                 words.append(shlex.quote(f"{variable['name']}={variable['value']}"))
@@ -561,6 +592,9 @@ def write_backup_jobs(source: helm.Chart, first_port: int, work: Path) -> None:
     (work / "rules.yml").write_text(yaml.safe_dump(chart.one("PrometheusRule", "highwater-backup")["spec"]))
     pod = chart.one("CronJob", "highwater-backup")["spec"]["jobTemplate"]["spec"]["template"]["spec"]
     (work / "backup-job").write_text(pod_script(pod, first_port, work))
+    for key in ("secret", "caSecret"):
+        misspelt = Chart(source, {"backup": backup | {key: "misspelt"}}).one("CronJob", "highwater-backup")
+        (work / f"backup-misspelt-{key}").write_text(pod_script(misspelt["spec"]["jobTemplate"]["spec"]["template"]["spec"], first_port, work))
     for command in (["list"], ["restore", "--into-empty"]):
         job = Chart(source, {"backup": backup | {"command": command}}).one("Job", "highwater-backup-command")
         for version in KUBERNETES:

@@ -75,7 +75,7 @@ external:
   enabled: false
   # LoadBalancer, or ClusterIP if you run your own proxy.
   type: LoadBalancer
-  annotations: {}
+  annotations: {}          # {external-dns.alpha.kubernetes.io/hostname: "{pod}.events.example.org"}
   advertise: ""            # "{pod}.events.example.org:9420"
   kafkaAdvertise: ""       # "{pod}.events.example.org:9092"; empty: no external Kafka access
 
@@ -114,12 +114,16 @@ backup:
   allowPartial: false
   # With `serviceMonitor`: alert if no job has succeeded for this long. Raise it if the schedule is not daily.
   overdueHours: 26
+  # Fails a job that is still pending or running after this long, so that the next one can start. 0: never.
+  # A failed job saves nothing, so allow for a run that copies everything.
+  deadlineHours: 0
   # Only for `helm template`: a Job that runs one `broker-cli backup` command, such as [restore, --into-empty].
   # See "Restore a backup" in docs/guides/kubernetes.md.
   command: []
   # A Secret with ca.crt, and with tls.crt and tls.key if client certificates are required. Empty: tls.secret.
   tlsSecret: ""
-  # Empty: requests for 250m of CPU and 256Mi of memory.
+  # Empty: requests for 250m of CPU and 256Mi of memory, adjusted to the namespace. See "Quotas and
+  # limit ranges" in docs/guides/kubernetes.md.
   resources: {}
 
 # The Secrets of each mirror source. `config` takes its other `mirrors.sources.NAME.*` keys.
@@ -143,6 +147,8 @@ upgradeCheck:
   # Only for tools that use `helm template`, such as Argo CD: set it for the upgrade that turns TLS
   # on. `helm upgrade` reads the TLS settings from the running release instead.
   plaintext: false
+  # Empty: the lowest requests that the namespace allows, so that the checks fit on a full host.
+  resources: {}
 
 # Extra volumes and their mounts in the broker container, for files that `config` refers to, such as
 # auth.oidc.ca_file.

@@ -19,13 +19,13 @@
     {{- end }}
     {{- with $backup.apiKeySecret }}
     - name: HIGHWATER_API_KEY
-      valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: api-key}}
+      valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: api-key, optional: true}}
     {{- end }}
   {{- with $backup.secret }}
   envFrom:
-    - secretRef: {name: {{ . | quote }}}
+    - secretRef: {name: {{ . | quote }}, optional: true}
   {{- end }}
-  resources: {{ $backup.resources | default (dict "requests" (dict "cpu" "250m" "memory" "256Mi")) | toJson }}
+  resources: {{ include "highwater.jobResources" (dict "root" .root "override" $backup.resources "requests" (dict "cpu" "250m" "memory" "256Mi")) }}
   {{- with .secrets }}
   volumeMounts:
     {{- range $volume, $_ := . }}
@@ -34,7 +34,12 @@
   {{- end }}
 {{- end }}
 
-{{/* The template of a pod that runs `steps` in order. Each has a `command` and `args`. Also takes `root`. */}}
+{{/*
+The template of a pod that runs `steps` in order. Each has a `command` and `args`. Also takes `root`.
+
+Every Secret is optional, so that a missing one fails the command. Otherwise the pod would stay
+pending, and its Job would block all later backups.
+*/}}
 {{- define "highwater.backupPod" -}}
 {{- $root := .root }}
 {{- $backup := $root.Values.backup }}
@@ -73,7 +78,7 @@ spec:
   {{- with $secrets }}
   volumes:
     {{- range $volume, $secret := . }}
-    - {name: {{ $volume }}, secret: {secretName: {{ $secret | quote }}, defaultMode: 0440}}
+    - {name: {{ $volume }}, secret: {secretName: {{ $secret | quote }}, defaultMode: 0440, optional: true}}
     {{- end }}
   {{- end }}
 {{- end }}

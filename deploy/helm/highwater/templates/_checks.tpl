@@ -66,10 +66,10 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{/*
 A check must fit on a full host, or it would block the upgrade that lowers the nodes' requests. The
-zeros are explicit, so that a LimitRange does not add its defaults.
+zeros are explicit, so that a LimitRange does not add its default requests.
 */}}
 {{- define "highwater.checkResources" -}}
-{requests: {cpu: "0", memory: "0"}}
+{{ include "highwater.jobResources" (dict "root" . "override" (.Values.upgradeCheck).resources "requests" (dict "cpu" "0" "memory" "0")) }}
 {{- end }}
 
 {{- define "highwater.checkPodSettings" -}}

@@ -15,10 +15,13 @@ metadata:
 spec:
   schedule: {{ $backup.schedule | quote }}
   timeZone: Etc/UTC
-  # Of two concurrent runs, one would fail at its commit.
+  # Of two concurrent runs, one would fail at its commit. Replace would never let a long run finish.
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
       backoffLimit: 2
+      {{- with $backup.deadlineHours }}
+      activeDeadlineSeconds: {{ mul . 3600 }}
+      {{- end }}
       template: {{- include "highwater.backupPod" (dict "root" . "steps" $steps) | nindent 8 }}
 {{- end }}

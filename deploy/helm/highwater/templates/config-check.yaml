@@ -18,15 +18,18 @@ metadata:
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 0
+  # One pod for each broker, in turn, so that the check never needs more resources than one broker.
+  completionMode: Indexed
+  completions: {{ .Values.replicas }}
+  parallelism: 1
   template:
     metadata:
       labels: {{- include "highwater.checkLabels" . | nindent 8 }}
     spec:
       {{- include "highwater.checkPodSettings" . | nindent 6 }}
       containers:
-        {{- range until (int .Values.replicas) }}
-        - name: pod-{{ . }}
-          {{- include "highwater.containerSettings" $ | nindent 10 }}
+        - name: config
+          {{- include "highwater.containerSettings" . | nindent 10 }}
           command: [broker]
           {{- /*
           An image before 0.4.0 cannot compare feature levels. It ignores the variable, so a release
@@ -35,14 +38,15 @@ spec:
           args: [config, check{{ if $changesImage }}, --cluster{{ end }}]
           env:
             - {name: HIGHWATER_CHECK_CLUSTER, value: "true"}
-            - {name: POD_NAME, value: {{ $name }}-{{ . }}}
-            {{- include "highwater.env" $ | nindent 12 }}
-          {{- with $.Values.extraEnvFrom }}
+            - name: JOB_COMPLETION_INDEX
+              valueFrom: {fieldRef: {fieldPath: "metadata.annotations['batch.kubernetes.io/job-completion-index']"}}
+            - {name: POD_NAME, value: "{{ $name }}-$(JOB_COMPLETION_INDEX)"}
+            {{- include "highwater.env" . | nindent 12 }}
+          {{- with .Values.extraEnvFrom }}
           envFrom: {{- toYaml . | nindent 12 }}
           {{- end }}
-          resources: {{ include "highwater.checkResources" $ }}
-          volumeMounts: {{- include "highwater.volumeMounts" $ | nindent 12 }}
-        {{- end }}
+          resources: {{ include "highwater.checkResources" . }}
+          volumeMounts: {{- include "highwater.volumeMounts" . | nindent 12 }}
       volumes:
         - {name: data, emptyDir: {}}
         {{- with include "highwater.volumes" . }}{{ trim . | nindent 8 }}{{ end }}

@@ -13,6 +13,7 @@ spec:
   # No node is ready until a majority is running, so starting pods in order would deadlock.
   podManagementPolicy: Parallel
   # A pod is ready once its replicas are in sync. The delay catches a pod that fails soon afterwards.
+  # Older Kubernetes versions ignore it with Parallel (kubernetes/kubernetes#119234).
   minReadySeconds: 30
   # The chart never deletes data.
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}

@@ -43,6 +43,7 @@ spec:
     {{- end }}
 {{- if .Values.external.enabled }}
 {{- range until (int .Values.replicas) }}
+{{- $pod := printf "%s-%d" (include "highwater.name" $) . }}
 ---
 apiVersion: v1
 kind: Service
@@ -50,7 +51,10 @@ metadata:
   name: {{ include "highwater.name" $ }}-external-{{ . }}
   labels: {{- include "highwater.labels" $ | nindent 4 }}
   {{- with $.Values.external.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  annotations:
+    {{- range $key, $value := . }}
+    {{ $key | quote }}: {{ toJson $value | replace "{pod}" $pod }}
+    {{- end }}
   {{- end }}
 spec:
   type: {{ $.Values.external.type }}
@@ -58,7 +62,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     {{- include "highwater.selector" $ | nindent 4 }}
-    statefulset.kubernetes.io/pod-name: {{ include "highwater.name" $ }}-{{ . }}
+    statefulset.kubernetes.io/pod-name: {{ $pod }}
   ports:
     - {name: clients, port: {{ $.Values.external.advertise | splitList ":" | last }}, targetPort: external}
     {{- with $.Values.external.kafkaAdvertise }}

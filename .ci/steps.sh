@@ -29,7 +29,7 @@ full_tier=(
     "${prerequisites[@]}" fmt lists "${checks[@]}"
     slow damage filesystems backups copies switches
     kafkacopy kafkadiff scenarios1 scenarios2 schemasuites stores kafkasuites
-    shop httpclients quotas ecosystem exactlyonce migrations avro
+    shop httpclients quotas kubernetes ecosystem exactlyonce migrations avro
     apitool cross generated fuzzbuild cargoinstall crates asan tutorialbuild tutorial
 )
 
@@ -473,6 +473,9 @@ step_samples() { NO_BUILD=1 scripts/samples; }
 
 # What operators install: alert rules and dashboards, packages, the Helm chart.
 step_packages() { run_scripts monitoring packages chart; }
+
+# The Helm chart and the Kubernetes guide against a real control plane.
+step_kubernetes() { run_scripts kubernetes; }
 
 # The quick start outside the checkout: from the release archive, after `cargo install`, and from
 # the output of `cargo package`.

@@ -2460,6 +2460,9 @@ pub struct InspectSetAsideResponse {
     /// For `delete`.
     #[prost(uint32, tag = "3")]
     pub deleted: u32,
+    /// Why the node's disk failed the request, which a retry would not change.
+    #[prost(string, tag = "4")]
+    pub disk_error: ::prost::alloc::string::String,
 }
 /// Restarts a Raft group from one copy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

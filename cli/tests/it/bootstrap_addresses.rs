@@ -13,6 +13,7 @@ use highwater_testing::proxy::Proxy;
 use highwater_testing::{free_address, soon, until};
 use rcgen::SanType;
 use tempfile::TempDir;
+use tokio::net::TcpListener;
 
 use crate::certs::TestCa;
 use crate::{stderr, stdout};

@@ -14,6 +14,7 @@ from combined.ledger import (
     check_findings,
     check_letter_times,
     check_offsets_topic,
+    check_origins,
     check_outputs,
     check_queue,
     check_recovery,
@@ -118,8 +119,8 @@ class TransactionTest(Case):
         self.assert_finds(check_whole([[A, B], [C]], log(B, C)), "transactions are partly visible (1): a to b")
 
 
-def queue(handled, rejected="", letters="", finished="", jobs=(A, B, C)):
-    return check_queue(log(*jobs), list(handled), set(rejected), list(letters), set(finished))
+def queue(handled, rejected="", letters="", finished="", jobs=(A, B, C), **options):
+    return check_queue(log(*jobs), list(handled), set(rejected), list(letters), set(finished), **options)
 
 
 class QueueTest(Case):
@@ -137,6 +138,25 @@ class QueueTest(Case):
     def test_dead_letter_is_handled_out_of_order_after_its_redrive(self):
         self.assert_finds(queue("bca", rejected="a", letters="a"))
         self.assert_finds(queue("bc", rejected="a", letters="a"), "jobs were never handled (1): a@0:0")
+
+    def test_unordered_queue_may_reorder_but_not_lose(self):
+        self.assert_finds(queue("cba", is_ordered=False))
+        self.assert_finds(queue("ca", is_ordered=False), "jobs were never handled (1): b@0:1")
+
+    def test_rejection_without_a_letter_releases_its_key_only_after_a_restore(self):
+        self.assert_finds(queue("bca", rejected="a"), "jobs overtook an earlier one with their key (1): b@0:1")
+        self.assert_finds(queue("bca", rejected="a", is_restored=True))
+
+    def test_paused_worker_may_repeat_a_job_after_its_successor(self):
+        self.assert_finds(queue("abca"))
+
+    def test_deliveries_and_dead_letters_must_equal_their_jobs(self):
+        jobs = log(A, B)
+        self.assert_finds(check_origins(jobs, jobs * 2, jobs[:1]))
+        for event in B, C, A._replace(key="other"), A._replace(value=b"other"):
+            wrong = log(event)
+            self.assert_finds(check_origins(jobs, wrong, []), f"deliveries differ from the log (1): {wrong[0]}")
+            self.assert_finds(check_origins(jobs, [], wrong), f"dead letters match no job (1): {wrong[0]}")
 
     def test_redrive_of_a_finished_job_is_found(self):
         found = queue("bca", rejected="a", letters="a", finished="a")

@@ -44,6 +44,8 @@ class Feature:
     # The user as which the feature's clients run, and all that it may do.
     name: str
     permissions: Sequence[str]
+    # Whether its processes are killed and paused at random while the producers run.
+    has_process_faults = False
 
     def __init__(self, cluster: Cluster, seed: int):
         self.client = Client(cluster, self.name)
@@ -66,7 +68,7 @@ class Feature:
         return {}
 
     def processes(self) -> Mapping[str, Callable[[], list[str]]]:
-        """Returns the commands of processes to keep running. NAME.out collects the output of each."""
+        """Returns the commands of processes to keep running. NAME and NAME.N append to NAME.out."""
         return {}
 
     def operations(self) -> Mapping[str, Callable[..., None]]:

@@ -210,8 +210,10 @@ def check_queue(
     rejected: Collection[str],
     letters: Collection[str],
     finished: Collection[str],
+    is_ordered: bool = True,
+    is_restored: bool = False,
 ) -> Iterator[str]:
-    """Checks a drained queue with `order=key`, whose dead letters have been redriven.
+    """Checks a drained queue, whose dead letters have been redriven.
 
     All but `jobs` hold event IDs. `finished` are the jobs of earlier checks, and `handled` is the
     work since then, in order.
@@ -227,18 +229,29 @@ def check_queue(
     yield from violation(
         "dead letters exceed their rejections", Counter(letters) - Counter(rejected)
     )
+    if not is_ordered:
+        return
+    # A dead letter releases its key, even if a restore then loses the letter.
+    released = set(rejected if is_restored else letters)
     previous: dict[tuple[int, str], int] = defaultdict(int)
     overtaking = []
     # A failover can repeat a job, and `handled` does not tell its copies apart.
     copies = Counter(it.event.id for it in new)
     for it in (it for it in new if copies[it.event.id] == 1):
-        # A rejection releases its key, even if a restore then loses the dead letter.
-        if it.event.id in first and it.event.id not in rejected:
+        if it.event.id in first and it.event.id not in released:
             key = it.position.partition, it.event.key
             if first[it.event.id] < previous[key]:
                 overtaking.append(it)
             previous[key] = first[it.event.id]
     yield from violation("jobs overtook an earlier one with their key", overtaking)
+
+
+def check_origins(
+    jobs: Sequence[Record], delivered: Iterable[Record], originals: Iterable[Record]
+) -> Iterator[str]:
+    """Each delivery, and the original that each dead letter names, is a job at its position."""
+    yield from violation("deliveries differ from the log", set(delivered) - set(jobs))
+    yield from violation("dead letters match no job", set(originals) - set(jobs))
 
 
 def check_filtered(

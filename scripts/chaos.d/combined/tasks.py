@@ -1,6 +1,8 @@
 """The threads and processes that run the features' clients."""
 
 import logging
+import random
+import signal
 import subprocess
 import threading
 import time
@@ -10,6 +12,11 @@ from pathlib import Path
 from .clients import Denied, RequestFailed
 
 RETRY_INTERVAL_S = 0.5
+# For each poll of a process, which makes one fault in about eight seconds.
+FAULT_PROBABILITY = 0.06
+FAULTS = (signal.SIGKILL, signal.SIGKILL, signal.SIGTERM, signal.SIGSTOP)
+# A pause may outlast the worker's locks.
+PAUSE_S_MAX = 9
 
 logger = logging.getLogger(__name__)
 
@@ -57,13 +64,15 @@ class Task:
 
 
 class Process(Task):
-    """Restarts a process whenever it exits."""
+    """Restarts a process whenever it exits. Kills and pauses it at random unless `quiet` is set."""
 
     def __init__(self, name: str, command: Callable[[], list[str]], folder: Path):
         super().__init__(name, self.supervise, RETRY_INTERVAL_S)
         self.command = command
         self.path = folder / name
         self.killing = threading.Event()
+        self.quiet = threading.Event()
+        self.quiet.set()
 
     def supervise(self) -> None:
         self.killing.clear()
@@ -78,4 +87,14 @@ class Process(Task):
             if self.stopping.wait(RETRY_INTERVAL_S) or self.killing.is_set():
                 process.kill()
                 process.wait()
+            elif not self.quiet.is_set() and random.random() < FAULT_PROBABILITY:
+                self.inject_fault(process)
         logger.info("%s exited with %d", self.name, process.returncode)
+
+    def inject_fault(self, process: subprocess.Popen[bytes]) -> None:
+        fault = random.choice(FAULTS)
+        logger.info("%s gets %s", self.name, fault.name)
+        process.send_signal(fault)
+        if fault == signal.SIGSTOP:
+            self.quiet.wait(random.uniform(1, PAUSE_S_MAX))
+            process.send_signal(signal.SIGCONT)

@@ -28,7 +28,7 @@ from .profiles import Profiles
 from .reports import Reports
 from .returns import Returns
 from .schedules import Reminders, Renewals, Ticks
-from .shipping import Shipping
+from .shipping import Packing, Shipping
 from .tasks import Process, Task
 from .tracking import Tracking
 from .vault import Vault
@@ -66,6 +66,7 @@ class Workload:
             Billing(cluster, seed),
             Fees(cluster, seed),
             Shipping(cluster, seed),
+            Packing(cluster, seed),
             Labels(cluster, seed),
             Priority(cluster, seed),
             PythonParcels(cluster, seed),
@@ -88,6 +89,7 @@ class Workload:
         self.producers: list[Task] = []
         self.workers: list[Task] = []
         self.processes: list[Process] = []
+        self.faulty_processes: list[Process] = []
         for it in self.features:
             self.producers += (
                 Task(f"{it.name} ({name})", call, 1)
@@ -97,10 +99,13 @@ class Workload:
                 Task(f"{it.name} ({name})", call, 0)
                 for name, call in it.workers().items()
             )
-            self.processes += (
+            processes = [
                 Process(name, command, cluster.folder)
                 for name, command in it.processes().items()
-            )
+            ]
+            self.processes += processes
+            if it.has_process_faults:
+                self.faulty_processes += processes
         self.tasks = [*self.producers, *self.workers, *self.processes]
         # The scrape from the start of the round, with which alerts compare.
         self.baseline = Metrics({})
@@ -127,6 +132,8 @@ class Workload:
         for it in self.tasks:
             if not it.thread.is_alive():
                 it.start()
+        for process in self.faulty_processes:
+            process.quiet.clear()
         self.expect_progress()
 
     def stop(self) -> None:
@@ -373,6 +380,9 @@ class Workload:
             )
 
     def _stop(self, tasks: Sequence[Task]) -> None:
+        # A worker that stayed paused would report its jobs after they have been checked.
+        for process in self.faulty_processes:
+            process.quiet.set()
         for it in tasks:
             it.stop()
         if not self._until(

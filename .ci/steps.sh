@@ -64,7 +64,7 @@ declare -A paths=(
     [instructions]='proto/wire/src/batch storage/src/log broker/core/src/replica/ broker/raft/'
     [flights]="$broker_paths client/"
     [powerloss]='platform/ storage/ broker/raft/ broker/core/'
-    [chaos]='platform/ storage/ broker/raft/ broker/core/ broker/features/ broker/server/src/kafka broker/server/src/service client/src/queue'
+    [chaos]='platform/ storage/ broker/raft/ broker/core/ broker/features/ broker/server/src/kafka broker/server/src/service'
     [combined]="$broker_paths client/ cli/ deploy/prometheus/"
     [libraries]="$broker_paths client/ cli/ docs/guides/ examples/shop/"
     [kafka]=$broker_paths
@@ -438,7 +438,12 @@ step_chaos() {
 
 # All features at once, checked against a ledger after each of the rounds $1.
 run_combined() { NO_BUILD=1 scripts/chaos --clients combined --seed 1 --steps "$1"; }
-step_combined() { run_combined evolve_schema+add_partitions+change_permissions+read_errors+no_permission; }
+step_combined() {
+    local rounds=evolve_schema+add_partitions+change_permissions+read_errors+no_permission
+    # No other workload has queues, so they meet the faults here.
+    is_brief || rounds+=,transfer_leaders+kill_leader+cut_leader+pause_one
+    run_combined "$rounds"
+}
 step_backups() { run_combined change_filter+restore,clock_ahead,follow_remedies+unstable_network; }
 step_copies() { run_combined reset_connections+recover_tiered+migrate+roll_back_source,copy_cluster+copy_starts_first; }
 step_switches() { run_combined change_filter+switch_over,change_filter+fail_over; }

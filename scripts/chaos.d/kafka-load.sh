@@ -127,7 +127,7 @@ end_kafka_load() {
         unset "kafka_pids[$name]"
     done
     # The oracle runs even if a client is stuck, because it names the events concerned.
-    python3 "$chaos_sources/oracle.py" "$kafka_round" "${kafka_clients[@]}" >"$kafka_round/verdict" 2>&1 || status=$?
+    python3 -B "$chaos_sources/oracle.py" "$kafka_round" "${kafka_clients[@]}" >"$kafka_round/verdict" 2>&1 || status=$?
     sed 's/^/  /' "$kafka_round/verdict" >&2
     [ -z "$late" ] || kafka_client_failed "$late" 'cannot deliver their events to a healthy cluster'
     [ -z "$failed" ] || kafka_client_failed "$failed" 'failed or did not reach the end of the log'

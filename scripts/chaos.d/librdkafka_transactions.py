@@ -4,7 +4,7 @@
 
 One thread makes transfers in TOPIC-input until FOLDER/stop exists. Another copies that topic to
 TOPIC-output. The worker exits when both have ended. It writes FOLDER/WORKER.history (see
-`transaction_history.py`). `JavaTransactions.java` is its twin.
+`history.py`). `JavaTransactions.java` is its twin.
 """
 
 import itertools
@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from confluent_kafka import (
     Consumer,
@@ -24,7 +25,6 @@ from confluent_kafka import (
     TopicPartition,
 )
 from librdkafka_load import spawn
-from transaction_history import Record
 
 ABORT_PROBABILITY = 0.2
 TRANSACTION_TIMEOUT_S = 10
@@ -41,6 +41,13 @@ CLIENT_SETTINGS = {
     # of the group's coordinator, which librdkafka 2.16 keeps in its cache.
     "metadata.recovery.strategy": "none",
 }
+
+
+class Record(NamedTuple):
+    partition: int
+    offset: int
+    key: str
+    value: str
 
 
 class NeedsNewClient(Exception):

@@ -1,154 +1,158 @@
-"""Checks the history of the Kafka clients against the final log of their topic.
+"""Checks the history of a round against the final logs, with the rules of the combined workload's ledger.
 
-    oracle.py FOLDER CLIENT...
+    oracle.py FOLDER CLIENT...      the producers and consumers of these Kafka clients
+    oracle.py FOLDER transactions
 
-FOLDER holds `log` and one `CLIENT.history` for each client. Exits with 1 on any violation.
+Exits with 1 on any violation. FOLDER holds the `*.history` files, and either the final `log` or, for
+each TOPIC of the transactions' `input` and `output`:
+
+    TOPIC.log       the final log, as the native reader received it
+    TOPIC.kafka     what a Kafka reader received during the whole round
+    TOPIC.*.native  what a native reader received at some time during the round
+    TOPIC.ends      for each partition, its final stable offset and high watermark
 """
 
 import sys
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from enum import Enum
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from history import History, Record, parse_history, parse_log
+from combined.deliveries import check_key_order
+from combined.ledger import (
+    Event,
+    Record,
+    check_outputs,
+    check_whole,
+    compare,
+    violation,
+)
+from history import CLIENTS, History, read_history, read_lines, read_records
 
 # Every client runs these, named CLIENT-KIND.
 SUBSCRIPTION_KINDS = ("group", "assign-long", "assign-short")
-EXAMPLES_MAX = 5
+# For each client and round.
+COMMITS_MIN = 20
+# How the two clients report that a successor or a timeout has fenced them.
+FENCING_ERRORS = {
+    "_FENCED",
+    "FENCED_INSTANCE_ID",
+    "FencedInstanceIdException",
+    "InvalidProducerEpochException",
+    "ProducerFencedException",
+}
 
 
-class Kind(Enum):
-    LOST = "acknowledged but not in the log"
-    DUPLICATED = "in the log more than once"
-    CHANGED = "in the log with other content or in another partition"
-    MOVED = "not at the acknowledged offset"
-    REORDERED = "out of its producer's order"
-    UNSENT = "in the log but never sent"
-    UNACKNOWLEDGED = "not acknowledged although the cluster recovered"
-    PHANTOM_READ = "read but not in the final log"
-    SKIPPED = "skipped by a consumer"
-    UNREAD = "never read by a subscription"
-    NO_LOAD = "nothing was acknowledged"
+def check_read(reader: str, read: Iterable[Record], log: Sequence[Record], is_complete: bool = True) -> Iterator[str]:
+    """In each partition, a reader receives a prefix of the final log. It may receive a record again."""
+    received = set(read)
+    yield from violation(f"{reader} received records that the final log lacks", received.difference(log))
+    highest = dict(sorted(it.position for it in received))
+    due = (it for it in log if is_complete or it.position.offset < highest.get(it.position.partition, 0))
+    yield from violation(f"{reader} never received records", (it for it in due if it not in received))
 
 
-@dataclass(frozen=True)
-class Violation:
-    kind: Kind
-    detail: str
-
-
-def check(history: History, log: Sequence[Record], subscriptions: Sequence[str]) -> list[Violation]:
-    log = sorted(log, key=lambda record: (record.event.partition, record.offset))
-    return [
-        *check_outcomes(history, log),
-        *check_log(history, log),
-        *check_assignments(history, log),
-        *check_coverage(history, log, subscriptions),
-    ]
-
-
-def check_outcomes(history: History, log: Sequence[Record]) -> Iterator[Violation]:
-    if not history.acknowledged:
-        yield Violation(Kind.NO_LOAD, f"{len(history.sent)} events were sent")
-    stored = {record.event.key for record in log}
-    for key, event in history.sent.items():
-        if key not in history.acknowledged:
-            # The producers' delivery timeout is longer than any fault.
-            yield Violation(Kind.UNACKNOWLEDGED, f"{key!r}: {history.failed.get(key, 'pending')}")
-        elif key not in stored:
-            offset = history.acknowledged[key]
-            where = "without an offset" if offset is None else f"at offset {offset}"
-            yield Violation(Kind.LOST, f"{key!r}, partition {event.partition}, {where}")
-
-
-def check_log(history: History, log: Sequence[Record]) -> Iterator[Violation]:
-    seen: dict[str, Record] = {}
-    latest: dict[tuple[str, int], Record] = {}
-    for record in log:
-        event = record.event
-        if event.key not in history.sent:
-            yield Violation(Kind.UNSENT, str(record))
-            continue
-        if event.key in seen:
-            yield Violation(Kind.DUPLICATED, f"{record}, first at offset {seen[event.key].offset}")
-            continue
-        seen[event.key] = record
-        if event != history.sent[event.key]:
-            yield Violation(Kind.CHANGED, f"{event}, sent as {history.sent[event.key]}")
-        if event.key not in history.acknowledged:
-            continue
-        offset = history.acknowledged[event.key]
-        if offset is not None and offset != record.offset:
-            yield Violation(Kind.MOVED, f"{record}, acknowledged at offset {offset}")
-        previous = latest.get((event.producer, event.partition))
-        if previous is not None and previous.event.sequence > event.sequence:
-            yield Violation(Kind.REORDERED, f"{record} follows {previous}")
-        latest[event.producer, event.partition] = record
-
-
-def check_assignments(history: History, log: Sequence[Record]) -> Iterator[Violation]:
-    """Reading an event again is not a violation: librdkafka does so even without a rebalance."""
-    # Compare positions in the log, not offsets: a gap in the offsets is not a skipped event.
-    positions = {record: position for position, record in enumerate(log)}
-    for assignment in history.assignments:
-        highest: int | None = None
-        for record in assignment.records:
-            position = positions.get(record)
-            if position is None:
-                yield Violation(Kind.PHANTOM_READ, f"{assignment.consumer}: {record}")
-                continue
-            if highest is not None and position > highest + 1:
-                detail = f"{assignment.consumer}: {record} follows {log[highest]}"
-                yield Violation(Kind.SKIPPED, detail)
-            highest = max(position, highest or 0)
-
-
-def check_coverage(
-    history: History, log: Sequence[Record], subscriptions: Sequence[str]
-) -> Iterator[Violation]:
-    """Finds events that were skipped between two assignments, before the first or after the last."""
-    read: defaultdict[str, set[Record]] = defaultdict(set)
-    for assignment in history.assignments:
-        read[assignment.subscription].update(assignment.records)
-    for subscription in subscriptions:
-        for record in log:
-            if record.event.key in history.acknowledged and record not in read[subscription]:
-                yield Violation(Kind.UNREAD, f"{subscription}: {record}")
-
-
-def report(history: History, violations: Sequence[Violation]) -> str:
-    producers = {history.sent[key].producer for key in history.acknowledged}
-    consumers = {assignment.consumer for assignment in history.assignments if assignment.records}
-    reads = sum(len(assignment.records) for assignment in history.assignments)
-    lines = [
-        (
-            f"Kafka clients: {len(history.acknowledged)} events acknowledged to {len(producers)} "
-            f"producers, {reads} read by {len(consumers)} consumers, {len(violations)} violations"
-        )
-    ]
-    for kind, count in Counter(violation.kind for violation in violations).items():
-        lines.append(f"{kind.value}: {count}")
-        examples = [violation.detail for violation in violations if violation.kind is kind]
-        lines += [f"  {example}" for example in examples[:EXAMPLES_MAX]]
-    return "\n".join(lines)
-
-
-def read_lines(path: Path) -> Iterator[str]:
-    with path.open(encoding="utf-8", errors="backslashreplace") as file:
-        yield from file
-
-
-def main(folder: Path, clients: Sequence[str]) -> int:
-    history = parse_history(
-        line for client in clients for line in read_lines(folder / f"{client}.history")
+def check_producers(history: History, log: Sequence[Record]) -> Iterator[str]:
+    writes = history.ledger.writes.values()
+    if not any(it.is_acknowledged for it in writes):
+        yield "nothing was acknowledged"
+    # The producers' delivery timeout is longer than any fault.
+    yield from violation(
+        "events were not acknowledged although the cluster recovered",
+        (f"{it} ({history.failed.get(it.event.key, 'pending')})" for it in writes if not it.is_acknowledged),
     )
-    subscriptions = [f"{client}-{kind}" for client in clients for kind in SUBSCRIPTION_KINDS]
-    violations = check(history, parse_log(read_lines(folder / "log")), subscriptions)
-    print(report(history, violations))
-    return 1 if violations else 0
+    yield from history.ledger.check_log(log)
+    # What has an order is a producer's events in one partition.
+    by_producer = [
+        Record(event._replace(key=f"{event.key.rpartition(':')[0]}/{position.partition}"), position)
+        for event, position in log
+    ]
+    yield from check_key_order((it.event for it in writes), by_producer)
+
+
+def check_consumers(history: History, log: Sequence[Record], subscriptions: Sequence[str]) -> Iterator[str]:
+    """Reading an event again is not a violation: librdkafka does so even without a rebalance."""
+    # Compare ranks in the log, not offsets: a gap in the offsets is not a skipped event.
+    ranks = {it: rank for rank, it in enumerate(sorted(log, key=lambda record: record.position))}
+    read = defaultdict[str, list[Record]](list, {it: [] for it in subscriptions})
+    skips = []
+    for subscription, consumer, records in history.assignments:
+        read[subscription] += records
+        highest: int | None = None
+        for record in (it for it in records if it in ranks):
+            if highest is not None and ranks[record] > highest + 1:
+                skips.append(f"{consumer} before {record}")
+            highest = max(ranks[record], highest or 0)
+    yield from violation("consumers skipped events", skips)
+    for subscription, records in read.items():
+        yield from check_read(subscription, records, log)
+
+
+def check_transfers(history: History, log: Sequence[Record]) -> Iterator[str]:
+    yield from history.ledger.check_log(log)
+    yield from check_whole((it.events for it in history.transfers.values()), log)
+    sent = {it.event for it in history.ledger.writes.values()}
+    total = sum(int(it.event.value or 0) for it in log if it.event in sent)
+    yield from compare("the total of the accounts", total, 0)
+    keys = {it.event.key for it in log}
+    uncommitted, zombies = [], []
+    for key, transfer in history.transfers.items():
+        if key not in keys:
+            continue
+        if transfer.outcome == "aborted" or transfer.commit_requested_ns is None:
+            uncommitted.append(key)
+        elif is_fenced(history, transfer.worker, transfer.commit_requested_ns):
+            zombies.append(key)
+    yield from violation("transfers that were not committed are visible", uncommitted)
+    yield from violation("fenced producers committed", zombies)
+
+
+def is_fenced(history: History, worker: str, at_ns: int) -> bool:
+    """Returns whether a successor of `worker` had initialized itself by that time."""
+    own = history.initializations[worker]
+    return any(
+        it.transactional_id == own.transactional_id and own.finished_ns < it.started_ns and it.finished_ns < at_ns
+        for it in history.initializations.values()
+    )
+
+
+def check_transactions(history: History, folder: Path) -> Iterator[str]:
+    logs = {it: read_records(folder / f"{it}.log") for it in ("input", "output")}
+    yield from check_transfers(history, logs["input"])
+    # A copy may be in any partition, so only its key identifies it.
+    yield from check_outputs(
+        (Event("{}:{}".format(*position), "", event.key.encode()) for event, position in logs["input"]),
+        [Record(Event(event.key, "", event.value), position) for event, position in logs["output"]],
+    )
+    for topic, log in logs.items():
+        for partition, (stable_offset, high_watermark) in enumerate(read_lines(folder / f"{topic}.ends")):
+            yield from compare(f"the stable offset of {topic}/{partition}", stable_offset, high_watermark)
+        for path in folder / f"{topic}.kafka", *folder.glob(f"{topic}.*.native"):
+            yield from check_read(path.name, read_records(path), log, is_complete=path.suffix == ".kafka")
+    yield from violation(
+        f"clients committed fewer than {COMMITS_MIN} transfers",
+        (it for it in CLIENTS if history.commits(it) < COMMITS_MIN),
+    )
+    yield from violation(
+        "clients failed although they were not fenced",
+        (f"{worker}: {error}" for worker, error in history.fatal_errors if error not in FENCING_ERRORS),
+    )
+
+
+def main(folder: Path, *clients: str) -> int:
+    history = read_history(folder)
+    if clients == ("transactions",):
+        found = list(check_transactions(history, folder))
+        outcomes = Counter(it.outcome for it in history.transfers.values())
+        summary = f"transfers: {dict(outcomes)}, {len(history.fatal_errors)} fatal errors"
+    else:
+        log = read_records(folder / "log")
+        subscriptions = [f"{client}-{kind}" for client in clients for kind in SUBSCRIPTION_KINDS]
+        found = [*check_producers(history, log), *check_consumers(history, log, subscriptions)]
+        reads = sum(len(it.records) for it in history.assignments)
+        summary = f"Kafka clients: {len(history.ledger.writes)} events sent, {reads} read"
+    print(f"{summary}, {len(found)} violations", *found, sep="\n")
+    return 1 if found else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(Path(sys.argv[1]), sys.argv[2:]))
+    sys.exit(main(Path(sys.argv[1]), *sys.argv[2:]))

@@ -1,13 +1,11 @@
 """The transaction oracle accepts a correct history and finds each violation that is planted in it."""
 
-import contextlib
-import io
-import pathlib
-import tempfile
 import unittest
 
-import transaction_oracle as oracle
-from transaction_oracle import COMMITS_MIN, Kind
+from oracle import COMMITS_MIN
+from test_oracle import DUPLICATED, LOST, UNSENT, run_oracle
+
+TORN = "transactions are partly visible"
 
 
 class Round:
@@ -47,14 +45,7 @@ class TransactionOracleTest(unittest.TestCase):
         self.round = Round()
 
     def assert_finds(self, *kinds, files=None, unfinished=""):
-        with tempfile.TemporaryDirectory() as name, contextlib.redirect_stdout(io.StringIO()) as out:
-            folder = pathlib.Path(name)
-            for file, lines in (files or self.round.files()).items():
-                text = "".join(line.replace(" ", "\t") + "\n" for line in lines)
-                (folder / file).write_text(text + unfinished)
-            status = oracle.main(folder)
-        self.assertEqual({kind for kind in Kind if f"\n{kind.value}: " in out.getvalue()}, set(kinds))
-        self.assertEqual(status, 1 if kinds else 0)
+        self.assertEqual(run_oracle(files or self.round.files(), "transactions", unfinished), set(kinds))
 
     def test_correct_history_passes(self):
         self.round.transfer("java-0", "aborted", "aborted", visible=())
@@ -70,34 +61,38 @@ class TransactionOracleTest(unittest.TestCase):
 
     def test_torn_transfer(self):
         self.round.transfer("java-0", "torn", "commit 10", visible=(1,))
-        self.assert_finds(Kind.TORN, Kind.TOTAL_CHANGED)
+        self.assert_finds(TORN, "the total of the accounts")
 
     def test_torn_transfers_that_cancel_out(self):
         self.round.transfer("java-0", "credit", "commit 10", "committed", visible=(1,))
         self.round.transfer("java-0", "debit", "commit 10", "committed", visible=(0,))
-        self.assert_finds(Kind.TORN)
+        self.assert_finds(TORN, LOST)
 
     def test_lost_commit(self):
         self.round.transfer("java-0", "lost", "commit 10", "committed", visible=())
-        self.assert_finds(Kind.LOST)
+        self.assert_finds(LOST)
 
     def test_visible_without_a_commit(self):
         for events in (["aborted"], ["commit 10", "aborted"], []):
             with self.subTest(events):
                 self.round = Round()
                 self.round.transfer("java-0", "visible", *events)
-                self.assert_finds(Kind.ABORTED_READ)
+                self.assert_finds("transfers that were not committed are visible")
 
     def test_duplicated_transfer(self):
         self.round.transfer("java-0", "twice", "commit 10", "committed", visible=(0, 1, 0, 1))
-        self.assert_finds(Kind.DUPLICATED)
+        self.assert_finds(DUPLICATED)
 
     def test_unsent_record(self):
-        for record in ("0 999 unknown 0", "0 999 java-0-0 -6", "2 999 java-0-0 5"):
+        for record in ("0 999 unknown 0", "2 999 java-0-0 5"):
             with self.subTest(record):
                 self.round = Round()
                 self.round.inputs.append(record)
-                self.assert_finds(Kind.UNSENT)
+                self.assert_finds(UNSENT)
+
+    def test_changed_amount(self):
+        self.round.inputs[0] = self.round.inputs[0].replace(" -5", " -6")
+        self.assert_finds("events have changed", TORN, "the total of the accounts")
 
     def test_commit_after_a_successor_has_started(self):
         self.round.histories["java-1"] = ["init b 20 30"]
@@ -107,7 +102,7 @@ class TransactionOracleTest(unittest.TestCase):
         self.round.transfer("librdkafka-0", "unrelated", "commit 31", "committed")
         self.assert_finds()
         self.round.transfer("java-0", "zombie", "commit 31", "committed")
-        self.assert_finds(Kind.ZOMBIE)
+        self.assert_finds("fenced producers committed")
 
     def assert_finds_in_outputs(self, kind, change):
         files = self.round.files()
@@ -115,39 +110,39 @@ class TransactionOracleTest(unittest.TestCase):
         self.assert_finds(kind, files=files)
 
     def test_input_without_an_output(self):
-        self.assert_finds_in_outputs(Kind.NOT_COPIED_ONCE, lambda log: log[:-1])
+        self.assert_finds_in_outputs("outputs are missing", lambda log: log[:-1])
 
     def test_input_with_two_outputs(self):
-        self.assert_finds_in_outputs(Kind.NOT_COPIED_ONCE, lambda log: [*log, "1 0 0:0 librdkafka-0-0"])
+        self.assert_finds_in_outputs("outputs are duplicated", lambda log: [*log, "1 0 0:0 librdkafka-0-0"])
 
     def test_output_of_an_aborted_input(self):
-        self.assert_finds_in_outputs(Kind.NO_INPUT, lambda log: [*log, "1 0 0:1 aborted"])
+        self.assert_finds_in_outputs("outputs match no input", lambda log: [*log, "1 0 0:1 aborted"])
 
     def test_reader_receives_an_aborted_record(self):
         for name in ("input.kafka", "input.0.native", "output.kafka"):
             with self.subTest(name):
                 files = self.round.files()
                 files[name].insert(1, "0 1 aborted -5")
-                self.assert_finds(Kind.PHANTOM_READ, files=files)
+                self.assert_finds(f"{name} received records that the final log lacks", files=files)
 
     def test_reader_skips_a_record(self):
         for name, index in (("input.kafka", 2), ("input.kafka", -1), ("output.0.native", 0)):
             with self.subTest(name=name, index=index):
                 files = self.round.files()
                 del files[name][index]
-                self.assert_finds(Kind.SKIPPED, files=files)
+                self.assert_finds(f"{name} never received records", files=files)
 
     def test_hanging_transaction(self):
         self.round.ends[1] = "8 9"
-        self.assert_finds(Kind.HANGING)
+        self.assert_finds("the stable offset of input/1", "the stable offset of output/1")
 
     def test_fatal_error_other_than_fencing(self):
         self.round.histories["java-0"].append("fatal InvalidTxnStateException")
-        self.assert_finds(Kind.FATAL_ERROR)
+        self.assert_finds("clients failed although they were not fenced")
 
     def test_too_few_commits_of_one_client(self):
         self.round.histories["java-0"].pop()
-        self.assert_finds(Kind.NO_LOAD)
+        self.assert_finds(f"clients committed fewer than {COMMITS_MIN} transfers")
 
     def test_malformed_history_is_rejected(self):
         self.round.histories["java-0"].append("committed unknown")

@@ -54,7 +54,7 @@ end_transaction_load() {
             die "round $round: cannot read $transaction_topic-$name: $(cat "$transaction_round/log.err")"
     done
     # The oracle runs even if the workers are stuck, because it names the transfers concerned.
-    python3 -B "$chaos_sources/transaction_oracle.py" "$transaction_round" >"$transaction_round/verdict" 2>&1 || status=$?
+    python3 -B "$chaos_sources/oracle.py" "$transaction_round" transactions >"$transaction_round/verdict" 2>&1 || status=$?
     sed 's/^/  /' "$transaction_round/verdict" >&2
     [ -z "$failed" ] || transaction_load_failed 'failed or did not finish on a healthy cluster'
     [ "$status" -eq 0 ] || die "round $round, after $SECONDS s: the history of the transactions has violations"

@@ -4,7 +4,7 @@
 
 The topics are TOPIC-input and TOPIC-output. JAVA_COMMAND starts JavaTransactions, and
 CONSUME_COMMAND prints the topic that is appended to it. Writes the files that
-`transaction_oracle.py` checks, except for the final logs. Writes FOLDER/ready once each client has
+`oracle.py` checks, except for the final logs. Writes FOLDER/ready once each client has
 committed a transfer. When FOLDER/finish exists, lets the workers complete their work, and exits.
 """
 
@@ -22,10 +22,10 @@ from functools import partial
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+from history import CLIENTS, read_history
 from librdkafka_load import LIFETIME_S_MAX, spawn
 from librdkafka_transactions import TRANSACTION_TIMEOUT_S, to_record
-from transaction_history import CLIENTS, count_commits, read_workers
-from transaction_oracle import COMMITS_MIN
+from oracle import COMMITS_MIN
 
 TOPICS = ("input", "output")
 # How long the workers may take to finish on a healthy cluster.
@@ -212,7 +212,7 @@ def complete(clients: list[Workers], inputs: Reader, outputs: Reader, folder: Pa
             time.sleep(POLL_INTERVAL_S)
 
     def commits(client: str) -> int:
-        return count_commits(read_workers(folder), client)
+        return read_history(folder).commits(client)
 
     wanted = {client: max(commits(client) + 1, COMMITS_MIN) for client in CLIENTS}
     until("each client commits", lambda: all(commits(it) >= wanted[it] for it in CLIENTS))
@@ -237,7 +237,7 @@ def main() -> None:
         spawn(reader.run)
     spawn(partial(read_natively, shlex.split(consume_command), topic, folder, finish))
     injectors = [spawn(partial(workers.inject_faults, finish)) for workers in clients]
-    while not all(count_commits(read_workers(folder), client) for client in CLIENTS):
+    while not all(read_history(folder).commits(client) for client in CLIENTS):
         time.sleep(POLL_INTERVAL_S)
     (folder / "ready").touch()
     while not (folder / "finish").exists():

@@ -7,7 +7,8 @@ use highwater_broker::BrokerOptions;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::{cli, stderr, stdout};
+use crate::nodes::Nodes;
+use crate::{stderr, stdout};
 
 /// Runs a command, checks its exit code, and returns all that it printed.
 #[track_caller]
@@ -19,26 +20,18 @@ fn check(run: impl Fn(&[&str]) -> Output, command: &str, exit: i32) -> String {
 }
 
 /// Three nodes, each in its own rack: `r1`, `r2` and `r3`.
-struct Racks {
-    nodes: highwater_testing::Cluster,
-    runtime: tokio::runtime::Runtime,
-    dir: tempfile::TempDir,
-}
+struct Racks(Nodes);
 
 impl Racks {
     fn start() -> Self {
-        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         let next = AtomicUsize::new(1);
-        let builder = highwater_testing::Cluster::builder().nodes(3).configure(move |config| {
+        Self(Nodes::start_with(3, move |config| {
             config.node.rack = format!("r{}", next.fetch_add(1, Ordering::Relaxed));
-        });
-        let nodes = runtime.block_on(builder.start());
-        Self { nodes, runtime, dir: tempfile::tempdir().expect("a directory") }
+        }))
     }
 
     fn cli(&self, arguments: &[&str]) -> Output {
-        let servers = self.nodes.servers();
-        cli(self.dir.path(), &[&["--server", &servers, "--timeout", "60s"], arguments].concat())
+        self.0.run(&arguments.join(" "))
     }
 
     #[track_caller]
@@ -129,7 +122,7 @@ fn drain_waits_for_the_handover_and_names_what_remains() {
     racks.until("cluster drain 2 --undo", |undone| undone["was_drained"] == false);
 
     racks.run("topic create logs -r 1", 0);
-    let leader = racks.runtime.block_on(racks.nodes.leader_of("logs", 0)) + 1;
+    let leader = racks.0.runtime.block_on(racks.0.cluster.leader_of("logs", 0)) + 1;
     let drain = format!("cluster drain {leader}");
     let printed = racks.run(&drain, 10);
     assert!(printed.contains("only one replica") && printed.contains("--undo"), "{printed}");
@@ -160,7 +153,7 @@ fn outage_shows_in_the_rack_check_and_holds_up_a_move_until_it_is_cancelled() {
     racks.run("topic create pair -r 2", 0);
     let replicas = racks.json("topic describe pair")["partitions"][0]["replicas"].clone();
     let [kept, dead]: [usize; 2] = serde_json::from_value(replicas).unwrap();
-    racks.runtime.block_on(racks.nodes.kill(dead - 1));
+    racks.0.kill(&[dead - 1]);
     let check = format!("cluster health --without-rack r{kept}");
     let verdict = racks.until(&check, |verdict| verdict["safe"] == false);
     assert_eq!(verdict["rack"], format!("r{kept}"));

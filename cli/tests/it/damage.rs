@@ -1,57 +1,19 @@
 //! The ways out of damage and conflicts: `cluster recover`, `cluster lost-events`, and the uploader's
 //! refusal to delete what its log lacks. `scripts/damage` tries every kind of file.
 
-use std::path::{Path, PathBuf};
-use std::process::Output;
-
 use highwater_remote::MemoryStore;
 use highwater_testing::until;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, produce};
+use crate::cluster::Cluster;
 use crate::event_json::http;
-use crate::recover::{copy_dir, start_with};
+use crate::nodes::Nodes;
+use crate::recover::copy_dir;
 use crate::{cli, stderr, stdout, tiered};
 
-struct Nodes {
-    runtime: tokio::runtime::Runtime,
-    cluster: highwater_testing::Cluster,
-    data_dirs: Vec<PathBuf>,
-    dir: tempfile::TempDir,
-    store: MemoryStore,
-}
-
 impl Nodes {
-    fn start(nodes: usize) -> Self {
-        let store = MemoryStore::new();
-        let runtime = tokio::runtime::Runtime::new().unwrap();
-        let (cluster, data_dirs) = runtime.block_on(start_with(nodes, tiered::with_store(&store)));
-        Self { runtime, cluster, data_dirs, dir: tempfile::tempdir().unwrap(), store }
-    }
-
-    fn with_arguments<T>(&self, line: &str, run: impl FnOnce(&Path, &[&str]) -> T) -> T {
-        let servers = self.cluster.servers();
-        let options = ["--server", &servers, "--timeout", "60s", "--yes"];
-        run(self.dir.path(), &Vec::from_iter(options.into_iter().chain(line.split(' '))))
-    }
-
-    fn run(&self, line: &str) -> Output {
-        self.with_arguments(line, cli)
-    }
-
-    fn run_ok(&self, line: &str) -> String {
-        let output = self.run(line);
-        assert!(output.status.success(), "{line}: {output:?}");
-        stdout(&output)
-    }
-
-    fn produce(&self, line: &str, input: &str) {
-        let output = self.with_arguments(line, |dir, all| produce(dir, all, input.as_bytes()));
-        assert!(output.status.success(), "{line}: {output:?}");
-    }
-
-    fn until_output(&self, line: &str, text: &str) {
-        self.runtime.block_on(until(text, || async { stdout(&self.run(line)).contains(text) }));
+    fn start(count: usize) -> Self {
+        Self::start_with(count, tiered::with_store(&MemoryStore::new()))
     }
 
     /// Waits until the planner of each running node misses this one, and so places no replica there.
@@ -65,10 +27,6 @@ impl Nodes {
         }
     }
 
-    fn kill(&self, indexes: &[usize]) {
-        indexes.iter().for_each(|index| self.runtime.block_on(self.cluster.kill(*index)));
-    }
-
     /// Flips a bit of `text` in the first partition's segment on a stopped node.
     fn damage(&self, index: usize, text: &str) {
         let entries = std::fs::read_dir(self.data_dirs[index].join("groups/1")).unwrap();
@@ -78,16 +36,6 @@ impl Nodes {
         let at = bytes.windows(text.len()).position(|window| window == text.as_bytes()).unwrap();
         bytes[at] ^= 1;
         std::fs::write(&segment, bytes).unwrap();
-    }
-
-    /// Starts nodes, and calls `meanwhile`, which they may need to become ready.
-    fn restart(&self, indexes: &[usize], meanwhile: impl FnOnce()) {
-        std::thread::scope(|scope| {
-            for index in indexes {
-                scope.spawn(|| self.runtime.block_on(self.cluster.start_node(*index)));
-            }
-            meanwhile();
-        });
     }
 }
 
@@ -389,8 +337,8 @@ fn a_restore_places_no_replica_on_a_dead_node() {
 
 #[test]
 fn a_restored_node_deletes_no_newer_upload_and_can_continue_from_it() {
-    let nodes = Nodes::start(1);
-    let store = &nodes.store;
+    let store = MemoryStore::new();
+    let nodes = Nodes::start_with(1, tiered::with_store(&store));
     nodes.run_ok("topic create orders -p1 -cremote.storage.enable=true");
     let publish = |event: &str, end: u64| {
         nodes.produce("produce orders", event);

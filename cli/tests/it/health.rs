@@ -1,13 +1,12 @@
 //! `cluster health` right after a node has died, and for topics that cannot lose one.
 
 use crate::cluster::Cluster;
+use crate::nodes::Nodes;
 use crate::{cli, stderr, stdout};
 
 #[test]
 fn wait_fails_while_a_node_is_down_and_succeeds_when_it_returns() {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let dir = tempfile::tempdir().expect("a directory");
-    let cluster = runtime.block_on(highwater_testing::Cluster::start(3));
+    let Nodes { runtime, cluster, dir, .. } = Nodes::start_with(3, |_| {});
     runtime.block_on(cluster.create_topic("orders", 1));
     let servers = cluster.servers();
     let wait = |timeout| {
@@ -32,9 +31,7 @@ fn wait_fails_while_a_node_is_down_and_succeeds_when_it_returns() {
 
 #[test]
 fn notice_names_fragile_topics_until_alter_and_apply_add_replicas() {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let dir = tempfile::tempdir().expect("a directory");
-    let cluster = runtime.block_on(highwater_testing::Cluster::start(3));
+    let Nodes { runtime, cluster, dir, .. } = Nodes::start_with(3, |_| {});
     let servers = cluster.servers();
     let run = |arguments: &[&str]| {
         let output =

@@ -25,6 +25,7 @@ mod mirror_switches;
 mod mirrors;
 mod missing;
 mod new_topic;
+mod nodes;
 mod offline;
 mod online;
 mod positions;

@@ -1,0 +1,67 @@
+//! Several nodes in this process, and the commands that a test runs against them.
+
+use std::path::{Path, PathBuf};
+use std::process::Output;
+
+use highwater_testing::{Config, until};
+
+use crate::cluster::produce;
+use crate::recover::start_with;
+use crate::{cli, stdout};
+
+pub(crate) struct Nodes {
+    pub(crate) runtime: tokio::runtime::Runtime,
+    pub(crate) cluster: highwater_testing::Cluster,
+    pub(crate) data_dirs: Vec<PathBuf>,
+    pub(crate) dir: tempfile::TempDir,
+}
+
+impl Nodes {
+    pub(crate) fn start_with(
+        count: usize,
+        configure: impl Fn(&mut Config) + Send + Sync + 'static,
+    ) -> Self {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let (cluster, data_dirs) = runtime.block_on(start_with(count, configure));
+        Self { runtime, cluster, data_dirs, dir: tempfile::tempdir().unwrap() }
+    }
+
+    pub(crate) fn with_arguments<T>(&self, line: &str, run: impl FnOnce(&Path, &[&str]) -> T) -> T {
+        let servers = self.cluster.servers();
+        let options = ["--server", &servers, "--timeout", "60s", "--yes"];
+        run(self.dir.path(), &Vec::from_iter(options.into_iter().chain(line.split(' '))))
+    }
+
+    pub(crate) fn run(&self, line: &str) -> Output {
+        self.with_arguments(line, cli)
+    }
+
+    pub(crate) fn run_ok(&self, line: &str) -> String {
+        let output = self.run(line);
+        assert!(output.status.success(), "{line}: {output:?}");
+        stdout(&output)
+    }
+
+    pub(crate) fn produce(&self, line: &str, input: &str) {
+        let output = self.with_arguments(line, |dir, all| produce(dir, all, input.as_bytes()));
+        assert!(output.status.success(), "{line}: {output:?}");
+    }
+
+    pub(crate) fn until_output(&self, line: &str, text: &str) {
+        self.runtime.block_on(until(text, || async { stdout(&self.run(line)).contains(text) }));
+    }
+
+    pub(crate) fn kill(&self, indexes: &[usize]) {
+        indexes.iter().for_each(|index| self.runtime.block_on(self.cluster.kill(*index)));
+    }
+
+    /// Starts nodes, and calls `meanwhile`, which they may need to become ready.
+    pub(crate) fn restart(&self, indexes: &[usize], meanwhile: impl FnOnce()) {
+        std::thread::scope(|scope| {
+            for index in indexes {
+                scope.spawn(|| self.runtime.block_on(self.cluster.start_node(*index)));
+            }
+            meanwhile();
+        });
+    }
+}

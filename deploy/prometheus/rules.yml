@@ -126,7 +126,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} message(s) are stuck in queue {{ $labels.queue }}"
+          summary: "{{ $value }} event(s) are stuck in queue {{ $labels.queue }}"
           action: "broker-cli queue stuck NAME lists them with their errors; retry or skip them"
 
       - alert: HighwaterQueueBehind
@@ -136,7 +136,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "the oldest message of queue {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}"
+          summary: "the oldest event of queue {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}"
           action: "broker-cli queue describe NAME shows why each partition is not delivering"
 
       - alert: HighwaterQueueMessagesExpired
@@ -146,7 +146,7 @@ groups:
         expr: sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"}) - (max_over_time(sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"})[30m:1m] offset 30m) or (0 * sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"}) and on (job) highwater_ready offset 32m unless on (job) highwater_queue_filtered_events{queue="other"} offset 32m) or min_over_time(sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"})[32m:15s])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "retention deleted {{ $value }} unfinished message(s) of queue {{ $labels.queue }} in the last 30 minutes"
+          summary: "retention deleted {{ $value }} unfinished event(s) of queue {{ $labels.queue }} in the last 30 minutes"
           action: "add workers, raise the topic's retention, or set the queue's retention to hold"
 
       - alert: HighwaterDeadLetters
@@ -210,7 +210,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "the disk of {{ $labels.instance }} is full, so the node accepts no new records"
+          summary: "the disk of {{ $labels.instance }} is full, so the node accepts no new events"
           action: "docs/guides/runbook.md, 'A disk is full'"
 
       - alert: HighwaterDiskFullSoon

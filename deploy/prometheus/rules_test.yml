@@ -402,7 +402,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, queue: charges, severity: warning}
             exp_annotations:
-              summary: "2 message(s) are stuck in queue charges"
+              summary: "2 event(s) are stuck in queue charges"
               action: "broker-cli queue stuck NAME lists them with their errors; retry or skip them"
 
   - name: a queue is behind; a paused one and one with a single old message do not fire
@@ -422,7 +422,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, queue: charges, severity: warning}
             exp_annotations:
-              summary: "the oldest message of queue charges has waited for 30m 0s"
+              summary: "the oldest event of queue charges has waited for 30m 0s"
               action: "broker-cli queue describe NAME shows why each partition is not delivering"
 
   - name: messages expire; an old count that moves to another leader does not fire
@@ -438,7 +438,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, queue: charges, severity: critical}
             exp_annotations:
-              summary: "retention deleted 4 unfinished message(s) of queue charges in the last 30 minutes"
+              summary: "retention deleted 4 unfinished event(s) of queue charges in the last 30 minutes"
               action: "add workers, raise the topic's retention, or set the queue's retention to hold"
       - {eval_time: 105m, alertname: HighwaterQueueMessagesExpired, exp_alerts: []}
 
@@ -456,11 +456,11 @@ tests:
         exp_alerts:
           - exp_labels: {job: old, queue: charges, severity: critical}
             exp_annotations:
-              summary: "retention deleted 25 unfinished message(s) of queue charges in the last 30 minutes"
+              summary: "retention deleted 25 unfinished event(s) of queue charges in the last 30 minutes"
               action: "add workers, raise the topic's retention, or set the queue's retention to hold"
           - exp_labels: {job: new, queue: charges, severity: critical}
             exp_annotations:
-              summary: "retention deleted 3 unfinished message(s) of queue charges in the last 30 minutes"
+              summary: "retention deleted 3 unfinished event(s) of queue charges in the last 30 minutes"
               action: "add workers, raise the topic's retention, or set the queue's retention to hold"
 
   - name: new dead letters fire, including a topic's first; old ones and markers do not
@@ -559,7 +559,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: highwater, instance: n1, severity: critical}
             exp_annotations:
-              summary: "the disk of n1 is full, so the node accepts no new records"
+              summary: "the disk of n1 is full, so the node accepts no new events"
               action: "docs/guides/runbook.md, 'A disk is full'"
 
   - name: a disk will fill within a day; one that is half empty or fills slowly does not fire

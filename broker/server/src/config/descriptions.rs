@@ -64,7 +64,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "listen.internal_advertise",
         "The address advertised to other nodes. `auto` is the bound address.",
     ),
-    ("listen.http", "Where health probes and metrics are served."),
+    ("listen.http", "Where health probes and metrics are served. The HTTP API is at `web.listen`."),
     (
         "listeners.NAME.bind",
         "The address to bind; in the environment `HIGHWATER__LISTENERS__NAME__BIND`.",

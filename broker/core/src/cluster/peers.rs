@@ -4,6 +4,7 @@ pub(super) mod addresses;
 pub(super) mod foreign_clusters;
 pub(super) mod in_sync;
 pub(super) mod leadership;
+mod pauses;
 pub(super) mod search;
 mod silent_links;
 pub(super) mod stability;

@@ -36,6 +36,7 @@ kinds! {
     NodeNotReady = "node_not_ready", Problem;
     DiskFull = "disk_full", Problem;
     DiskStalled = "disk_stalled", Problem;
+    NodeStarved = "node_starved", Problem;
     LeadershipUnstable = "leadership_unstable", Problem;
     ForwardingStalled = "forwarding_stalled", Problem;
     ClockWrong = "clock_wrong", Problem;

@@ -354,6 +354,35 @@ async fn health_responds_within_the_timeout_of_a_client_although_a_node_is_slow(
         .await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_keeps_being_paused_is_named_and_no_majority_may_depend_on_it() {
+    let network = Network::start(3, None).await;
+    let throttle = async {
+        loop {
+            network.nodes[2].pause();
+            tokio::time::sleep(Duration::from_millis(700)).await;
+            network.nodes[2].resume();
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    let check = async {
+        network.reported(1, "node_starved", "node 3").await;
+        let request = v1::CheckHealthRequest { without_node_id: 2 };
+        let check = network.clients(1).cluster().check_health(request).await.unwrap();
+        assert!(!check.get_ref().is_safe);
+    };
+    tokio::select! {
+        () = throttle => {}
+        () = check => {}
+    }
+    network.nodes[2].resume();
+    until("a healthy cluster", || async {
+        let health = network.clients(1).cluster().get_health(v1::GetHealthRequest {}).await;
+        health.is_ok_and(|health| health.get_ref().healthy)
+    })
+    .await;
+}
+
 async fn subscribe(network: &mut Network, through: u64) -> pubsub::Subscriber {
     let mut stub = pubsub::stub(&network.node(through).client_address).await;
     let mut open = pubsub::open("orders", "billing", "");

@@ -14,7 +14,7 @@ pub(super) fn is_reported(partition: &v1::Partition) -> bool {
 /// The faults that a health check has found.
 pub(super) struct NodeFaults<'a> {
     pub(super) dead: &'a [NodeId],
-    /// The running nodes that did not respond to this one.
+    /// The running nodes that did not respond to this one, or keep being paused.
     pub(super) unresponsive: &'a [NodeId],
     /// The nodes whose disks have stalled.
     pub(super) stalled: &'a [NodeId],

@@ -25,9 +25,10 @@ impl Survey {
         partitions: Vec<(String, v1::Partition)>,
         suspects: Option<&PartitionNames<'_>>,
     ) {
+        let slow = Vec::from_iter(nodes.unresponsive.iter().copied().chain(nodes.starved()));
         let faults = NodeFaults {
             dead: &nodes.dead,
-            unresponsive: &nodes.unresponsive,
+            unresponsive: &slow,
             stalled: &nodes.stalled,
             is_severed: &|a, b| nodes.is_severed(a, b),
         };

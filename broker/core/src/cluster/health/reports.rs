@@ -74,9 +74,16 @@ impl NodeReports {
         self.connectivity.is_severed(a, b)
     }
 
-    /// Whether a node did not respond, or its disk can store nothing.
+    /// Whether a node does not respond in time, or its disk can store nothing.
     pub fn has_failed(&self, node: NodeId) -> bool {
         [&self.dead, &self.unresponsive, &self.stalled].iter().any(|nodes| nodes.contains(&node))
+            || self.starved().any(|starved| starved == node)
+    }
+
+    /// Returns the nodes that have responded, but keep being paused.
+    pub(super) fn starved(&self) -> impl Iterator<Item = NodeId> {
+        let findings = self.findings.iter();
+        findings.filter(|(_, finding)| Kind::NodeStarved.matches(finding)).map(|(node, _)| *node)
     }
 
     /// Whether two running nodes would still exchange messages in time without the `stopped` ones.
@@ -248,6 +255,12 @@ impl Node {
         for node in reports.stalled.iter().filter(|node| reports.unresponsive.contains(node)) {
             reports.findings.push((*node, stalled_disk(*node).message));
         }
+        // A node's pauses explain why its links seem slow.
+        let starved = Vec::from_iter(reports.starved());
+        reports
+            .connectivity
+            .slow_links
+            .retain(|(a, b)| !starved.contains(a) && !starved.contains(b));
         reports.findings.sort_by_key(|(node, _)| *node);
         reports.dead.sort_unstable();
         reports.unresponsive.sort_unstable();

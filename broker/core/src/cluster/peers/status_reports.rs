@@ -9,6 +9,7 @@ use highwater_storage::StorageError;
 use highwater_wire::feature_level;
 use highwater_wire::internal::{NodeStatus, PeerBatch, SilentPeer};
 
+use super::pauses::Pauses;
 use super::statuses::NodeStatuses;
 use crate::cluster::health::own::cannot_create_replicas;
 use crate::cluster::node::Node;
@@ -197,7 +198,8 @@ impl Node {
 
     async fn report_changes(&self) {
         let mut syncs: Vec<_> = self.engine().running_syncs().map(|sync| (sync, 0)).collect();
-        let mut reported = NodeStatus::default();
+        let (mut reported, mut pauses) = (NodeStatus::default(), Pauses::default());
+        let gap_max = self.inner.config.election_timeout().max(2 * CHECK_INTERVAL);
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             self.inner.peers.listening_since();
@@ -209,7 +211,10 @@ impl Node {
             let (statuses, now) = (self.node_statuses(), self.inner.deps.clock.monotonic());
             let policy = &self.inner.balance_policy;
             self.inner.statuses.stability.lock().observe(&self.metadata(), &statuses, policy, now);
-            self.inner.deps.metrics.findings().advance(now);
+            pauses.tick(now, gap_max);
+            let findings = self.inner.deps.metrics.findings();
+            findings.set(Kind::NodeStarved, pauses.finding(self.id()));
+            findings.advance(now);
             let status = &*statuses.by_node[&self.id()];
             // These change all the time, and travel with the periodic announcement.
             let mut condition =

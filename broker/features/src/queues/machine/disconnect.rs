@@ -22,7 +22,7 @@ impl Queue {
     pub(in crate::queues) fn disconnect(&mut self, worker: &Worker, how: Disconnect) {
         // The worker may have moved locks to a new stream before the old one is seen to be broken.
         let has_moved = |holder: &Worker| {
-            matches!(how, Disconnect::Broken | Disconnect::Outage | Disconnect::Silent)
+            matches!(how, Disconnect::Broken | Disconnect::NodeFailure | Disconnect::Silent)
                 && holder.stream_id != worker.stream_id
         };
         let held = self
@@ -44,10 +44,10 @@ impl Queue {
                         self.set_durability(offset, Durability::Stored);
                     }
                 }
-                Disconnect::Broken | Disconnect::Outage => {
-                    let is_outage = how == Disconnect::Outage;
-                    let orphan =
-                        self.new_orphan(if is_outage { Cause::Outage } else { Cause::Break });
+                Disconnect::Broken | Disconnect::NodeFailure => {
+                    let cause =
+                        if how == Disconnect::Broken { Cause::Break } else { Cause::NodeFailure };
+                    let orphan = self.new_orphan(cause);
                     self.next_orphan.get_or_insert(orphan.until);
                     self.locks.entry(offset).and_modify(|it| _ = it.orphan.get_or_insert(orphan));
                 }
@@ -76,17 +76,19 @@ impl Queue {
         }
     }
 
-    /// Returns which of the message's failures was an outage, or 0.
+    /// Returns which of the message's failures was its last outage, or 0.
     pub(super) fn outage(&self, offset: u64) -> u32 {
         self.failure(offset).map_or(0, |failed| failed.outage)
     }
 
-    /// Returns whether an outage would leave the message's worker uncounted. A limit of one
-    /// delivery promises that no message is handled twice.
+    /// Returns whether an outage would leave the message's worker uncounted.
     pub(super) fn may_excuse(&self, offset: u64) -> bool {
-        self.context.stores_outages
-            && self.definition.settings.max_deliveries > 1
-            && self.outage(offset) == 0
+        self.may_extend_limit() && self.outage(offset) == 0
+    }
+
+    /// A limit of one delivery promises that no message is handled twice.
+    pub(super) fn may_extend_limit(&self) -> bool {
+        self.context.stores_outages && self.definition.settings.max_deliveries > 1
     }
 
     /// Returns the number of failures that exhaust the message.

@@ -114,7 +114,7 @@ pub enum Disconnect {
     /// as lost, unless the streams of other workers broke at the same time.
     Broken,
     /// Its stream broke in the same way, but between two nodes, so none of its messages is the cause.
-    Outage,
+    NodeFailure,
     /// It stopped responding, and may still be working. Its locks last until they expire, and are
     /// stored, because it could not report them to a new leader.
     Silent,

@@ -71,8 +71,10 @@ pub(super) struct Orphan {
 pub(super) enum Cause {
     /// Its stream broke, perhaps because a message crashed it.
     Break,
-    /// Its stream broke together with another worker's, or between two nodes.
+    /// Its stream broke together with another worker's.
     Outage,
+    /// Its stream broke between two nodes, which no message can cause.
+    NodeFailure,
     /// Its stream led to the previous leader.
     HandOff,
 }

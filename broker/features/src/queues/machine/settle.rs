@@ -13,6 +13,8 @@ use super::suspects::LOST_WORKERS_MAX;
 use crate::backoff::Backoff;
 use crate::cluster::{OnFailure, QUEUE_DELAYS, QueueOrder};
 
+const OUTAGE_REASON: &str = "a node or the network failed during its delivery";
+
 /// Longer reasons are shortened.
 pub(super) const REASON_BYTES_MAX: usize = 1_024;
 /// A stored reason takes at most this fraction of the space that is left for reasons.
@@ -270,7 +272,7 @@ impl Queue {
             Failure::LockExpired { .. } => (crash_delay, "the lock expired"),
             Failure::Abandoned { reason } => (crash_delay, reason),
             Failure::WorkerLost => (crash_delay, "the worker disconnected"),
-            Failure::Outage => (Duration::ZERO, "an outage disconnected its worker"),
+            Failure::Outage => (Duration::ZERO, OUTAGE_REASON),
         };
         let (state, delay) = match settings.on_failure {
             _ if !is_exhausted => (FailedMessageState::Delayed, delay),
@@ -341,6 +343,12 @@ impl Queue {
                 (_, Some(Cause::HandOff)) => self.release(offset, Duration::ZERO),
                 (_, Some(Cause::Outage)) if self.may_excuse(offset) => {
                     self.fail(offset, Failure::Outage);
+                }
+                (_, Some(Cause::NodeFailure)) if self.may_extend_limit() => {
+                    self.fail(offset, Failure::Outage);
+                }
+                (_, Some(Cause::NodeFailure)) => {
+                    self.fail(offset, Failure::Abandoned { reason: OUTAGE_REASON });
                 }
                 (_, Some(Cause::Outage | Cause::Break)) => self.fail(offset, Failure::WorkerLost),
                 (_, None) => self.fail(offset, Failure::LockExpired { kind }),

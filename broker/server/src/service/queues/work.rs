@@ -240,7 +240,7 @@ impl WorkSession {
     /// network can break the stream.
     pub(crate) fn observe_subscriber(&mut self, state: SubscriberState) {
         match state {
-            SubscriberState::Connected => self.disconnect = Disconnect::Outage,
+            SubscriberState::Connected => self.disconnect = Disconnect::NodeFailure,
             SubscriberState::Lost => self.disconnect = Disconnect::Broken,
             _ => {}
         }

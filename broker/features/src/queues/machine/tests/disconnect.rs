@@ -38,12 +38,17 @@ fn after_an_outage_messages_return_together_whatever_their_limit() {
 }
 
 #[test]
-fn one_stream_that_breaks_between_nodes_is_an_outage() {
-    let mut partition = with_limit(3, 2);
-    partition.take(1);
-    partition.queue().disconnect(&worker(1), Disconnect::Outage);
-    partition.wait(GRACE_PERIOD + SECOND);
-    assert_eq!(counts_of(&partition.take(2)), [2; 3]);
+fn failures_of_nodes_exhaust_a_message_only_if_it_may_not_be_delivered_twice() {
+    for limit in [1, 2] {
+        let mut partition = with_limit(3, limit);
+        for count in 1..=if limit == 1 { 1 } else { 20 } {
+            assert_eq!(counts_of(&partition.take(count.into())), [count; 3]);
+            partition.queue().disconnect(&worker(count.into()), Disconnect::NodeFailure);
+            partition.wait(GRACE_PERIOD + SECOND);
+        }
+        assert_eq!(partition.counts().stuck, if limit == 1 { 3 } else { 0 });
+        assert!(partition.state().failed()[&0].reason.contains("a node or the network"));
+    }
 }
 
 #[test]

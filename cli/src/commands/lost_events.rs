@@ -56,12 +56,19 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     let listed = admin.set_aside_copies(args.topic.as_deref().unwrap_or_default()).await;
     let listed = listed.map_err(|error| Failure::from(error).context("listing the copies"))?;
     let is_selected = |copy: &SetAsideCopy| {
-        args.partition.is_none_or(|partition| partition == copy.partition)
+        args.partition.is_none_or(|partition| partition == copy.partition || !is_identified(copy))
             && args.node.is_none_or(|node| node == copy.node)
             && args.directory.as_ref().is_none_or(|directory| *directory == copy.directory)
     };
     let mut copies: Vec<SetAsideCopy> = listed.copies.into_iter().filter(is_selected).collect();
     copies.sort_by(|a, b| (name(a), a.partition).cmp(&(name(b), b.partition)));
+    // It may be the wanted one, so it is reported, but used only if `--directory` names it.
+    let is_doubtful = |copy: &SetAsideCopy| {
+        args.topic.is_some() && args.directory.is_none() && !is_identified(copy)
+    };
+    for copy in copies.iter_mut().filter(|copy| is_doubtful(copy)) {
+        copy.error.get_or_insert_with(|| "its topic is unknown, because it is damaged".to_owned());
+    }
     let must_compare = args.offset.is_none() && !args.discard_events;
     let readable = copies.iter_mut().filter(|copy| must_compare && copy.error.is_none());
     let compare = async |copy: &mut SetAsideCopy| match compare::lost_offset(&admin, copy).await {
@@ -77,6 +84,7 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
             return delete(session, &admin, node, None, args.dry_run).await;
         }
         check_listed(&node_errors)?;
+        copies.retain(|copy| !is_doubtful(copy));
         if !args.discard_events {
             check_nothing_is_lost(node, &copies)?;
         }
@@ -84,20 +92,25 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
         copies.retain(|copy| args.directory.is_some() || copy.directory.starts_with("set-aside/"));
         return delete(session, &admin, node, Some(&copies), args.dry_run).await;
     }
+    // What can be read is printed, but only a complete search succeeds or finds nothing.
+    let is_required = |copy: &&SetAsideCopy| args.offset.is_none() || is_doubtful(copy);
+    let remedy = "--offset prints as much of one as can be read";
+    let search = check_listed(&node_errors)
+        .and_then(|()| check_readable(copies.iter().filter(is_required), remedy));
     if args.partition.is_none() {
         let views: Vec<CopyView<'_>> = copies.iter().map(Into::into).collect();
-        output::show(session.format(), &views, |_| copy_table(&copies, node_errors.is_empty()))?;
-        return check_listed(&node_errors);
+        output::show(session.format(), &views, |_| copy_table(&copies, search.is_ok()))?;
+        return search;
     }
-    // What can be read is printed, but only a complete search succeeds or finds nothing.
-    let search = check_listed(&node_errors).and_then(|()| match args.offset {
-        None => check_readable(&copies, "--offset prints as much of one as can be read"),
-        Some(_) => Ok(()),
-    });
+    copies.retain(|copy| copy.error.is_none() || !is_required(&copy));
     match choose(&copies, args.offset) {
         Ok((copy, ranges)) => print_events(&admin, copy, &ranges).await.and(search),
         Err(failure) => search.and(Err(failure)),
     }
+}
+
+fn is_identified(copy: &SetAsideCopy) -> bool {
+    !copy.topic_id.is_empty()
 }
 
 /// Fails if a node did not list its copies, since it may have any.
@@ -127,8 +140,12 @@ fn check_nothing_is_lost(node: u64, copies: &[SetAsideCopy]) -> Result<(), Failu
 }
 
 /// Fails if a copy could not be read, since it may have any events.
-fn check_readable(copies: &[SetAsideCopy], remedy: &str) -> Result<(), Failure> {
-    let Some((copy, error)) = copies.iter().find_map(|it| Some((it, it.error.as_ref()?))) else {
+fn check_readable<'a>(
+    copies: impl IntoIterator<Item = &'a SetAsideCopy>,
+    remedy: &str,
+) -> Result<(), Failure> {
+    let Some((copy, error)) = copies.into_iter().find_map(|it| Some((it, it.error.as_ref()?)))
+    else {
         return Ok(());
     };
     let message = format!("cannot read {} on node {}: {error}", copy.directory, copy.node);
@@ -212,9 +229,7 @@ fn choose(
 ) -> Result<(&SetAsideCopy, Vec<Range<i64>>), Failure> {
     let ranges =
         |copy| offset.map_or_else(|| lost_ranges(copy), |it| Vec::from_iter(Some(it..i64::MAX)));
-    let is_usable = |copy: &SetAsideCopy| offset.is_some() || copy.error.is_none();
-    let candidates: Vec<_> =
-        copies.iter().filter(|copy| is_usable(copy) && !ranges(copy).is_empty()).collect();
+    let candidates: Vec<_> = copies.iter().filter(|copy| !ranges(copy).is_empty()).collect();
     let Some(&longest) = candidates.iter().max_by_key(|copy| copy.end_offset) else {
         return Err(match copies {
             [] => Failure::new(Exit::NotFound, "found no such copy")
@@ -270,11 +285,14 @@ async fn print_events(
         quiet_on_broken_pipe(out.flush())?;
     }
     notice(&format!("printed {} from offset {from} of {source}", count(printed, "event")));
-    if damaged.is_empty() {
-        return Ok(());
-    }
-    let message =
-        format!("the events at offsets {} are damaged, and were not printed", list(&damaged));
+    let may_have_more = copy.end_offset.is_none() && ranges.iter().any(|it| it.end == i64::MAX);
+    let message = match (damaged.is_empty(), may_have_more) {
+        (true, false) => return Ok(()),
+        (true, true) => "the copy is damaged, so its last events may be missing".to_owned(),
+        (false, _) => {
+            format!("the events at offsets {} are damaged, and were not printed", list(&damaged))
+        }
+    };
     Err(Failure::error(message)
         .hint("another copy may have them: select it with --node and --directory"))
 }

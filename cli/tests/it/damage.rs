@@ -241,7 +241,12 @@ fn damaged_events_of_a_copy_are_reported_instead_of_skipped() {
     assert_eq!(String::from_utf8_lossy(&printed.stdout).lines().count(), 2, "{printed:?}");
     assert!(stderr(&printed).contains("offsets 1 to 1 are damaged"), "{printed:?}");
     assert_eq!(printed.status.code(), Some(1));
-    nodes.run_ok("cluster lost-events orders -p0 --offset 2");
+
+    let segments = std::fs::read_dir(data_dir.join("set-aside/1-1")).unwrap().flatten();
+    let segments = segments.map(|it| it.path()).filter(|it| it.extension() == Some("log".as_ref()));
+    segments.for_each(|path| std::fs::remove_file(path).unwrap());
+    let printed = nodes.run("cluster lost-events orders -p0 --offset 0");
+    assert_eq!((printed.stdout.len(), printed.status.code()), (0, Some(1)), "{printed:?}");
 }
 
 #[test]
@@ -257,16 +262,26 @@ fn an_unreadable_copy_hides_no_other_and_is_not_deleted_unasked() {
     std::os::unix::fs::symlink("replica", set_aside.join("1-1/replica")).unwrap();
     nodes.restart(&[0], || ());
 
-    let listed: Value = serde_json::from_str(&nodes.run_ok("cluster lost-events -o json")).unwrap();
+    let listed: Value =
+        serde_json::from_slice(&nodes.run("cluster lost-events -o json").stdout).unwrap();
     let has_error = |directory: &str| {
         let mut copies = listed.as_array().unwrap().iter();
         copies.find(|it| it["directory"] == directory).unwrap()["error"].is_string()
     };
     assert!(has_error("set-aside/1-1") && !has_error("set-aside/1-2"), "{listed}");
-    for arguments in ["orders -p 0", "--delete --node 1"] {
+    for arguments in ["--node 1", "orders -p 0", "--delete --node 1"] {
         let failed = nodes.run(&format!("cluster lost-events {arguments}"));
+        assert_eq!(failed.status.code(), Some(1));
         assert!(stderr(&failed).contains("cannot read set-aside/1-1 on node 1"), "{failed:?}");
     }
+    // Nothing shows whose copy this is.
+    std::os::unix::fs::symlink("99-1", set_aside.join("99-1")).unwrap();
+    for arguments in ["other", "other -p 3 --offset 0"] {
+        let failed = nodes.run(&format!("cluster lost-events {arguments}"));
+        assert!(stderr(&failed).contains("cannot read set-aside/99-1"), "{failed:?}");
+    }
+    let failed = nodes.run("cluster lost-events other --delete --node 1 --discard-events");
+    assert!(stderr(&failed).contains("found no such copy"), "{failed:?}");
     for arguments in ["set-aside/1-2", "set-aside/1-1 --discard-events"] {
         let line = format!("cluster lost-events --delete --node 1 --directory {arguments}");
         assert_eq!(nodes.run_ok(&line), "deleted 1 replica on node 1\n");
@@ -285,7 +300,7 @@ fn a_search_that_misses_a_node_prints_the_rest_and_fails() {
     copy_dir(&nodes.data_dirs[0].join("groups/1"), &set_aside(0).join("1-1"));
     nodes.restart(&[0], || ());
     _ = std::fs::remove_dir(set_aside(1));
-    std::os::unix::fs::symlink("set-aside", set_aside(1)).unwrap();
+    std::os::unix::fs::symlink("unmounted", set_aside(1)).unwrap();
 
     nodes.until_output("cluster health", "node 2: set-aside/ holds an unknown amount");
     for (arguments, printed) in

@@ -203,7 +203,10 @@ impl Disk for RealDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let entries = match fs::read_dir(dir) {
             Ok(entries) => entries,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            // A dangling link, as to a volume that is not mounted, is not an empty directory.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !dir.is_symlink() => {
+                return Ok(Vec::new());
+            }
             Err(error) => return Err(error),
         };
         let mut names = Vec::new();

@@ -205,7 +205,7 @@ fn partition_of<'a>(metadata: &'a Metadata, state: &ReplicaState) -> Option<(&'a
     (is_same || state.topic_id.is_empty()).then_some((topic, partition))
 }
 
-/// Describes a copy, if `topic` is empty or is its topic's name or ID. Blocks.
+/// Describes a copy, unless `topic` is the name or ID of what is known to be another topic. Blocks.
 fn describe(
     node: &Node,
     metadata: &Metadata,
@@ -223,7 +223,8 @@ fn describe(
         Some((known, partition)) => (known.name.clone(), known.id.clone(), partition),
         None => (state.successor_name.clone(), state.topic_id.clone(), state.partition),
     };
-    if !topic.is_empty() && described.topic != topic && described.topic_id != topic {
+    let is_other = described.topic != topic && described.topic_id != topic;
+    if !topic.is_empty() && is_other && !described.topic_id.is_empty() {
         return None;
     }
     if let Err(error) = copy.and_then(|copy| add_offsets(node, metadata, &copy, &mut described)) {

@@ -103,7 +103,10 @@ impl NodeReports {
             let finding = Kind::NodeUnresponsive.of_node(suspect, cause);
             finding.advise("check their load and network").remedy(ends.map(Step::RepairNetwork))
         };
-        let mut findings = self.connectivity.findings();
+        // A node's pauses explain why its links seem slow.
+        let mut connectivity = self.connectivity.clone();
+        connectivity.slow_links.retain(|(a, b)| self.starved().all(|it| it != *a && it != *b));
+        let mut findings = connectivity.findings();
         if is_most(late.len(), self.connectivity.running.len()) {
             let nodes = format_list(&late);
             let cause = format!(
@@ -255,12 +258,6 @@ impl Node {
         for node in reports.stalled.iter().filter(|node| reports.unresponsive.contains(node)) {
             reports.findings.push((*node, stalled_disk(*node).message));
         }
-        // A node's pauses explain why its links seem slow.
-        let starved = Vec::from_iter(reports.starved());
-        reports
-            .connectivity
-            .slow_links
-            .retain(|(a, b)| !starved.contains(a) && !starved.contains(b));
         reports.findings.sort_by_key(|(node, _)| *node);
         reports.dead.sort_unstable();
         reports.unresponsive.sort_unstable();

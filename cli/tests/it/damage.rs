@@ -13,7 +13,7 @@ use crate::{cli, stderr, stdout, tiered};
 
 impl Nodes {
     fn start(count: usize) -> Self {
-        Self::start_with(count, tiered::with_store(&MemoryStore::new()))
+        Self::start_with(count, |_| {})
     }
 
     /// Waits until the planner of each running node misses this one, and so places no replica there.

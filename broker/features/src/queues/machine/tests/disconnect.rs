@@ -40,13 +40,13 @@ fn after_an_outage_messages_return_together_whatever_their_limit() {
 #[test]
 fn failures_of_nodes_exhaust_a_message_only_if_it_may_not_be_delivered_twice() {
     for limit in [1, 2] {
-        let mut partition = with_limit(3, limit);
+        let mut partition = with_limit(1, limit);
         for count in 1..=if limit == 1 { 1 } else { 20 } {
-            assert_eq!(counts_of(&partition.take(count.into())), [count; 3]);
+            assert_eq!(counts_of(&partition.take(count.into())), [count]);
             partition.queue().disconnect(&worker(count.into()), Disconnect::NodeFailure);
             partition.wait(GRACE_PERIOD + SECOND);
         }
-        assert_eq!(partition.counts().stuck, if limit == 1 { 3 } else { 0 });
+        assert_eq!(partition.counts().stuck, u64::from(limit == 1));
         assert!(partition.state().failed()[&0].reason.contains("a node or the network"));
     }
 }

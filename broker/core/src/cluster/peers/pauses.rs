@@ -3,43 +3,37 @@
 //! Its peers see only a slow link, and only if their pings happen to meet a pause.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 use std::time::Duration;
 
 use crate::cluster::NodeId;
 use crate::findings::{Finding, Kind, Step};
 
-/// A node is reported if its pauses fill half of this time.
-const WINDOW: Duration = Duration::from_secs(10);
-/// One long pause, such as a live migration's, does not predict another.
-const PAUSES_MIN: usize = 2;
+const WINDOW: Duration = Duration::from_secs(15);
+/// A node is starved from this much delay within the window, until it has half as much.
+const STARVED_FROM: Duration = Duration::from_millis(4_500);
+/// A longer delay counts as this much: one pause, such as a live migration's, predicts no other.
+const DELAY_MAX: Duration = Duration::from_secs(3);
 
-/// The recent gaps between the ticks of a timer. Times are monotonic.
+/// How late a periodic timer has recently been.
 #[derive(Debug, Default)]
 pub(super) struct Pauses {
-    last_tick: Option<Duration>,
-    recent: VecDeque<Range<Duration>>,
+    /// The monotonic time and the delay of each tick in the window.
+    ticks: VecDeque<(Duration, Duration)>,
+    is_starved: bool,
 }
 
 impl Pauses {
-    /// Records a tick. A gap longer than `gap_max` is a pause.
-    pub(super) fn tick(&mut self, now: Duration, gap_max: Duration) {
-        let previous = self.last_tick.replace(now).unwrap_or(now);
-        if now.saturating_sub(previous) > gap_max {
-            self.recent.push_back(previous..now);
-        }
-        self.recent.retain(|pause| now < pause.end + WINDOW);
+    pub(super) fn record_tick(&mut self, now: Duration, delay: Duration) {
+        self.ticks.push_back((now, delay.min(DELAY_MAX)));
+        self.ticks.retain(|(at, _)| now < *at + WINDOW);
+        let total: Duration = self.ticks.iter().map(|(_, delay)| *delay).sum();
+        self.is_starved = total >= if self.is_starved { STARVED_FROM / 2 } else { STARVED_FROM };
     }
 
-    /// Returns the node's finding, if it is paused too often.
     pub(super) fn finding(&self, node: NodeId) -> Option<Finding> {
-        let window_start = self.last_tick?.saturating_sub(WINDOW);
-        let lengths = self.recent.iter().map(|pause| pause.end - pause.start.max(window_start));
-        let paused: Duration = lengths.sum();
-        (self.recent.len() >= PAUSES_MIN && paused >= WINDOW / 2).then(|| {
-            let cause = "its process keeps being paused for longer than the election timeout";
+        self.is_starved.then(|| {
             Kind::NodeStarved
-                .of_node(node, cause)
+                .of_node(node, "its process keeps being paused, or gets too little CPU")
                 .advise("check its CPU limit, and its host's load and swapping")
                 .remedy([Step::Reconfigure(node)])
         })
@@ -50,19 +44,27 @@ impl Pauses {
 mod tests {
     use super::*;
 
-    #[test]
-    fn repeated_pauses_are_reported_but_a_single_one_is_not() {
+    /// Returns the verdict after each tick of a timer of 250 ms, whose delays repeat `cycle_ms`.
+    fn verdicts(cycle_ms: &[u64]) -> Vec<bool> {
         let (mut pauses, mut now) = (Pauses::default(), Duration::ZERO);
-        let mut is_reported_after = |ticks, gap_ms| {
-            for _ in 0..ticks {
-                now += Duration::from_millis(gap_ms);
-                pauses.tick(now, Duration::from_millis(500));
-            }
+        let delays = cycle_ms.iter().cycle().take(400).chain(&[0; 60]);
+        let mut verdicts = Vec::from_iter(delays.map(|delay_ms| {
+            now += Duration::from_millis(250 + delay_ms);
+            pauses.record_tick(now, Duration::from_millis(*delay_ms));
             pauses.finding(1).is_some()
-        };
-        assert!(!is_reported_after(40, 250) && !is_reported_after(1, 60_000));
-        assert!(!is_reported_after(40, 250) && !is_reported_after(6, 800));
-        assert!(is_reported_after(1, 800) && is_reported_after(4, 250));
-        assert!(!is_reported_after(24, 250));
+        }));
+        verdicts.dedup();
+        verdicts
+    }
+
+    #[test]
+    fn repeated_pauses_are_reported_without_flapping_but_a_single_one_is_not() {
+        let every = |ticks: usize, delay_ms| [vec![0; ticks], vec![delay_ms]].concat();
+        for cycle in [vec![170], vec![750], every(13, 1_850), every(27, 4_850)] {
+            assert_eq!(verdicts(&cycle), [false, true, false], "{cycle:?}");
+        }
+        for cycle in [vec![80], every(100, 60_000)] {
+            assert_eq!(verdicts(&cycle), [false], "{cycle:?}");
+        }
     }
 }

@@ -199,9 +199,11 @@ impl Node {
     async fn report_changes(&self) {
         let mut syncs: Vec<_> = self.engine().running_syncs().map(|sync| (sync, 0)).collect();
         let (mut reported, mut pauses) = (NodeStatus::default(), Pauses::default());
-        let gap_max = self.inner.config.election_timeout().max(2 * CHECK_INTERVAL);
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            let timer = tokio::time::sleep(CHECK_INTERVAL);
+            let due_at = timer.deadline();
+            timer.await;
+            let delay = due_at.elapsed();
             self.inner.peers.listening_since();
             for ((sync, checks), now) in syncs.iter_mut().zip(self.engine().running_syncs()) {
                 *checks = if now.is_some() && now == *sync { *checks + 1 } else { 0 };
@@ -211,7 +213,7 @@ impl Node {
             let (statuses, now) = (self.node_statuses(), self.inner.deps.clock.monotonic());
             let policy = &self.inner.balance_policy;
             self.inner.statuses.stability.lock().observe(&self.metadata(), &statuses, policy, now);
-            pauses.tick(now, gap_max);
+            pauses.record_tick(now, delay);
             let findings = self.inner.deps.metrics.findings();
             findings.set(Kind::NodeStarved, pauses.finding(self.id()));
             findings.advance(now);

@@ -8,16 +8,19 @@ use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 
 use futures::{StreamExt, stream};
-use highwater_client::{Admin, SetAsideCopy, escape};
+use highwater_client::{Admin, SetAsideCopy, escape, reason};
 use serde::Serialize;
 
 use super::Session;
+use super::nodes::not_a_member;
 use crate::args::LostEvents;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, count, list, notice, quiet_on_broken_pipe, table};
 use crate::views::RecordView;
 
 const CONCURRENT_COMPARISONS_MAX: usize = 16;
+const FORGOTTEN_TOPICS_HINT: &str = "'broker-cli cluster lost-events' lists all copies; name a topic that the cluster no longer knows by its ID";
+const OTHER_COPY_HINT: &str = "another copy may have them: select it with --node and --directory";
 
 #[derive(Debug, Serialize)]
 struct CopyView<'a> {
@@ -94,12 +97,23 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     }
     // What can be read is printed, but only a complete search succeeds or finds nothing.
     let is_required = |copy: &&SetAsideCopy| args.offset.is_none() || is_doubtful(copy);
-    let remedy = "--offset prints as much of one as can be read";
+    let remedy = "this one is listed once its node can read its files";
     let search = check_listed(&node_errors)
-        .and_then(|()| check_readable(copies.iter().filter(is_required), remedy));
+        .and_then(|()| check_readable(copies.iter().filter(is_required), remedy))
+        .and_then(|()| {
+            check_intact(
+                copies.iter().filter(|copy| is_required(copy) && may_have_lost_events(copy)),
+            )
+        });
+    if copies.is_empty() && search.is_ok() {
+        check_selection(session, &admin, &args).await?;
+    }
     if args.partition.is_none() {
         let views: Vec<CopyView<'_>> = copies.iter().map(Into::into).collect();
         output::show(session.format(), &views, |_| copy_table(&copies, search.is_ok()))?;
+        if copies.is_empty() && args.topic.is_some() {
+            notice(&format!("note: {FORGOTTEN_TOPICS_HINT}"));
+        }
         return search;
     }
     copies.retain(|copy| copy.error.is_none() || !is_required(&copy));
@@ -107,6 +121,36 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
         Ok((copy, ranges)) => print_events(&admin, copy, &ranges).await.and(search),
         Err(failure) => search.and(Err(failure)),
     }
+}
+
+/// Fails if nothing was found because the node or the topic is unknown.
+async fn check_selection(
+    session: &Session,
+    admin: &Admin,
+    args: &LostEvents,
+) -> Result<(), Failure> {
+    if let Some(node) = args.node {
+        let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
+        cluster.nodes.iter().find(|it| it.id == node).ok_or_else(|| not_a_member(node))?;
+    }
+    let Some(topic) = &args.topic else { return Ok(()) };
+    let found = session.with_timeout("looking up the topic", admin.get_topic(topic)).await;
+    found.map(drop).map_err(|failure| failure.hint_if(reason::UNKNOWN_TOPIC, FORGOTTEN_TOPICS_HINT))
+}
+
+fn may_have_lost_events(copy: &SetAsideCopy) -> bool {
+    copy.has_unknown_gaps || !lost_ranges(copy).is_empty()
+}
+
+/// Fails if damage hides the end of a copy.
+fn check_intact<'a>(copies: impl IntoIterator<Item = &'a SetAsideCopy>) -> Result<(), Failure> {
+    let Some(copy) = copies.into_iter().find(|copy| copy.end_offset.is_none()) else {
+        return Ok(());
+    };
+    let SetAsideCopy { directory, node, .. } = copy;
+    let message =
+        format!("{directory} on node {node} is damaged, so some of its events may be missing");
+    Err(Failure::error(message).hint(OTHER_COPY_HINT))
 }
 
 fn is_identified(copy: &SetAsideCopy) -> bool {
@@ -126,7 +170,7 @@ fn check_listed(node_errors: &BTreeMap<u64, String>) -> Result<(), Failure> {
 /// Health names `--delete` as a remedy, so `--yes` alone must not destroy the last copy of an event.
 fn check_nothing_is_lost(node: u64, copies: &[SetAsideCopy]) -> Result<(), Failure> {
     check_readable(copies, "--discard-events deletes it unread")?;
-    let unique = copies.iter().filter(|it| it.has_unknown_gaps || !lost_ranges(it).is_empty());
+    let unique = copies.iter().filter(|copy| may_have_lost_events(copy));
     let unique = Vec::from_iter(unique.map(|it| &it.directory));
     if unique.is_empty() {
         return Ok(());
@@ -232,8 +276,7 @@ fn choose(
     let candidates: Vec<_> = copies.iter().filter(|copy| !ranges(copy).is_empty()).collect();
     let Some(&longest) = candidates.iter().max_by_key(|copy| copy.end_offset) else {
         return Err(match copies {
-            [] => Failure::new(Exit::NotFound, "found no such copy")
-                .hint("'broker-cli cluster lost-events' lists all of them; name a topic that the cluster no longer knows by its ID"),
+            [] => Failure::new(Exit::NotFound, "found no such copy").hint(FORGOTTEN_TOPICS_HINT),
             _ => Failure::new(
                 Exit::NotFound,
                 "no copy is known to have events that the partition lacks",
@@ -285,14 +328,10 @@ async fn print_events(
         quiet_on_broken_pipe(out.flush())?;
     }
     notice(&format!("printed {} from offset {from} of {source}", count(printed, "event")));
-    let may_have_more = copy.end_offset.is_none() && ranges.iter().any(|it| it.end == i64::MAX);
-    let message = match (damaged.is_empty(), may_have_more) {
-        (true, false) => return Ok(()),
-        (true, true) => "the copy is damaged, so its last events may be missing".to_owned(),
-        (false, _) => {
-            format!("the events at offsets {} are damaged, and were not printed", list(&damaged))
-        }
-    };
-    Err(Failure::error(message)
-        .hint("another copy may have them: select it with --node and --directory"))
+    if damaged.is_empty() {
+        return check_intact([copy]);
+    }
+    let message =
+        format!("the events at offsets {} are damaged, and were not printed", list(&damaged));
+    Err(Failure::error(message).hint(OTHER_COPY_HINT))
 }

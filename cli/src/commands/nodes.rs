@@ -47,7 +47,7 @@ pub(crate) async fn add(session: &Session, node: u64, is_dry_run: bool) -> Resul
     output::data(session.format(), &admitted)
 }
 
-fn not_a_member(node: u64) -> Failure {
+pub(super) fn not_a_member(node: u64) -> Failure {
     Failure::new(Exit::NotFound, format!("node {node} is not a member of the cluster"))
         .hint("'broker-cli cluster members' lists the nodes")
 }

@@ -138,8 +138,9 @@ fn a_node_that_returns_after_a_salvage_has_the_events_of_its_gaps() {
     nodes.run_ok("cluster recover --all");
     nodes.restart(&[2], || ());
     nodes.until_output("cluster lost-events", "1 to 1, and any that the copy's damage hides\n");
-    let lost: Value =
-        serde_json::from_str(&nodes.run_ok("cluster lost-events orders -p0")).unwrap();
+    let printed = nodes.run("cluster lost-events orders -p0");
+    assert!(stderr(&printed).contains("some of its events may be missing"), "{printed:?}");
+    let lost: Value = serde_json::from_slice(&printed.stdout).unwrap();
     assert_eq!(lost["value"], "second");
     let read = nodes.run("consume orders");
     assert!(stderr(&read).contains("has lost the event at offset 3"), "{read:?}");
@@ -247,6 +248,35 @@ fn damaged_events_of_a_copy_are_reported_instead_of_skipped() {
     segments.for_each(|path| std::fs::remove_file(path).unwrap());
     let printed = nodes.run("cluster lost-events orders -p0 --offset 0");
     assert_eq!((printed.stdout.len(), printed.status.code()), (0, Some(1)), "{printed:?}");
+}
+
+#[test]
+fn a_copy_without_its_last_segment_is_damaged() {
+    let nodes = Nodes::start(1);
+    nodes.run_ok("topic create orders -p1 -c segment.bytes=1MiB");
+    (0..2).for_each(|_| nodes.produce("produce orders", &"large ".repeat(120_000)));
+    let (replica, copy) =
+        (nodes.data_dirs[0].join("groups/1"), nodes.data_dirs[0].join("set-aside/1-1"));
+    let last_file = |dir: &std::path::Path, extension: &str| {
+        let paths = std::fs::read_dir(dir).unwrap().flatten().map(|it| it.path());
+        paths.filter(|it| it.extension() == Some(extension.as_ref())).max()
+    };
+    nodes
+        .runtime
+        .block_on(until("a sealed segment", || async { last_file(&replica, "index").is_some() }));
+    nodes.kill(&[0]);
+    std::fs::create_dir_all(copy.parent().unwrap()).unwrap();
+    copy_dir(&replica, &copy);
+    nodes.restart(&[0], || ());
+    let line = "cluster lost-events orders -p0 --offset 0";
+    assert_eq!(nodes.run_ok(line).lines().count(), 2);
+
+    std::fs::remove_file(last_file(&copy, "log").unwrap()).unwrap();
+    let printed = nodes.run(line);
+    assert_eq!((stdout(&printed).lines().count(), printed.status.code()), (1, Some(1)));
+    for mistake in ["cluster lost-events ordrs", "cluster lost-events --node 9"] {
+        assert_eq!(nodes.run(mistake).status.code(), Some(3), "{mistake}");
+    }
 }
 
 #[test]

@@ -78,7 +78,7 @@ impl Engine {
     fn intact_end(&self, dir: &Path) -> Result<Option<LogStart>, StorageError> {
         let end = Log::peek_end(&**self.disk(), dir).and_then(|end| {
             // That takes a damaged last entry, which may have been acknowledged, for a torn write.
-            let mut is_damaged = false;
+            let mut is_damaged = self.lacks_last_segment(dir)?;
             self.walk_copy(dir, end.next_offset, |piece, _| {
                 is_damaged |= matches!(piece, Piece::Hole(it) if it.offsets.end > end.next_offset);
                 ControlFlow::Continue(())
@@ -89,6 +89,20 @@ impl Engine {
             StorageError::Io { .. } => Err(error),
             _ => Ok(None),
         })
+    }
+
+    /// Whether the files show that a segment once followed the last one that has any bytes. Only a
+    /// segment with a successor has an index file.
+    fn lacks_last_segment(&self, dir: &Path) -> Result<bool, StorageError> {
+        let failed = |source| StorageError::Io { operation: "list", path: dir.to_owned(), source };
+        let names = self.disk().list(dir).map_err(failed)?;
+        let stems = names.iter().filter_map(|name| name.strip_suffix(".index"));
+        let Some(last_sealed) = stems.max() else { return Ok(false) };
+        let is_later =
+            |name: &&String| name.strip_suffix(".log").is_some_and(|it| it > last_sealed);
+        let has_bytes =
+            |name: &String| self.disk().open(&dir.join(name), 0).is_ok_and(|it| it.len() > 0);
+        Ok(!names.iter().filter(is_later).any(has_bytes))
     }
 
     /// Whether a copy has a committed event at any of `offsets`. Blocks.

@@ -409,7 +409,10 @@ pub struct NodeStatus {
     pub used_listeners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Why moves that it leads or receives make no progress, by Raft group. At most 100.
     #[prost(btree_map = "uint64, string", tag = "15")]
-    pub stalled_moves: ::prost::alloc::collections::BTreeMap<u64, ::prost::alloc::string::String>,
+    pub stalled_moves: ::prost::alloc::collections::BTreeMap<
+        u64,
+        ::prost::alloc::string::String,
+    >,
     /// How often it has seen other nodes crash in a row, by node id. Lacks those that are stable again.
     #[prost(btree_map = "uint64, uint32", tag = "16")]
     pub crashes: ::prost::alloc::collections::BTreeMap<u64, u32>,
@@ -754,7 +757,10 @@ pub struct TieringImage {
     pub once_compacted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// By id, the deletion times of topics that may still have objects.
     #[prost(btree_map = "string, int64", tag = "4")]
-    pub deleted_ms: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, i64>,
+    pub deleted_ms: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        i64,
+    >,
     /// The time of the last recovery of the metadata or of a tiered partition.
     #[prost(int64, optional, tag = "5")]
     pub recovered_ms: ::core::option::Option<i64>,
@@ -1459,8 +1465,10 @@ pub struct LogHistoryImage {
     pub recoveries: ::prost::alloc::vec::Vec<RecordRecovery>,
     /// By topic name: a partition of the topic may have lost the state of producers with lower ids.
     #[prost(btree_map = "string, int64", tag = "2")]
-    pub producer_id_floors:
-        ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, i64>,
+    pub producer_id_floors: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        i64,
+    >,
     /// Like `producer_id_floors`, but for every topic.
     #[prost(int64, tag = "3")]
     pub producer_id_floor: i64,
@@ -1470,10 +1478,16 @@ pub struct LogHistoryImage {
 pub struct EpochFloorsImage {
     /// By the name of an existing topic.
     #[prost(btree_map = "string, uint64", tag = "1")]
-    pub existing: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    pub existing: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
     /// By the name of a deleted topic, for the next one of that name.
     #[prost(btree_map = "string, uint64", tag = "2")]
-    pub deleted: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    pub deleted: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
     /// For every new topic.
     #[prost(uint64, tag = "3")]
     pub global: u64,
@@ -1486,8 +1500,10 @@ pub struct SourceInventory {
     pub letters: ::prost::alloc::vec::Vec<QueueLetters>,
     /// The number of pending schedules, by topic.
     #[prost(btree_map = "string, uint64", tag = "2")]
-    pub pending_schedules:
-        ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    pub pending_schedules: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
     /// Whether there may be pending schedules that were not counted.
     #[prost(bool, tag = "3")]
     pub has_more_schedules: bool,
@@ -1925,7 +1941,10 @@ pub mod update_queue {
 pub struct WaitingOffsets {
     /// By partition, including the empty ranges.
     #[prost(btree_map = "uint32, message", tag = "1")]
-    pub offsets: ::prost::alloc::collections::BTreeMap<u32, super::super::v1::KeptOffsets>,
+    pub offsets: ::prost::alloc::collections::BTreeMap<
+        u32,
+        super::super::v1::KeptOffsets,
+    >,
 }
 /// A queue's earlier filters.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2020,7 +2039,10 @@ pub mod call_queue_request {
 pub struct DescribeQueues {
     /// Their ids, by name.
     #[prost(btree_map = "string, uint64", tag = "1")]
-    pub queues: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    pub queues: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
     /// Whether to list workers, and to read the timestamp of each partition's oldest message.
     #[prost(bool, tag = "2")]
     pub with_details: bool,
@@ -2170,7 +2192,10 @@ pub struct DescribedQueue {
     pub workers: ::prost::alloc::vec::Vec<super::super::v1::QueueWorker>,
     /// The outcomes, by partition. Absent from older nodes.
     #[prost(btree_map = "uint32, message", tag = "3")]
-    pub outcomes: ::prost::alloc::collections::BTreeMap<u32, super::super::v1::QueueOutcomes>,
+    pub outcomes: ::prost::alloc::collections::BTreeMap<
+        u32,
+        super::super::v1::QueueOutcomes,
+    >,
     /// The messages that workers have acknowledged to the current leader, by partition.
     #[prost(btree_map = "uint32, uint64", tag = "4")]
     pub handled: ::prost::alloc::collections::BTreeMap<u32, u64>,
@@ -2190,7 +2215,9 @@ pub struct DescribedQueue {
 pub struct ProcessLetters {
     /// The step. Here, no `ranges` and a `count_max` of 0 both select nothing.
     #[prost(message, optional, tag = "1")]
-    pub request: ::core::option::Option<super::super::v1::DeadLetterServiceProcessRequest>,
+    pub request: ::core::option::Option<
+        super::super::v1::DeadLetterServiceProcessRequest,
+    >,
     /// The id of the dead-letter topic.
     #[prost(string, tag = "2")]
     pub topic_id: ::prost::alloc::string::String,
@@ -2203,7 +2230,9 @@ pub struct ProcessLetters {
 pub struct ProcessedLetters {
     /// Absent if no letter was examined.
     #[prost(message, optional, tag = "1")]
-    pub outcome: ::core::option::Option<super::super::v1::DeadLetterServiceProcessResponse>,
+    pub outcome: ::core::option::Option<
+        super::super::v1::DeadLetterServiceProcessResponse,
+    >,
     /// Where to continue; absent if the partition is complete.
     #[prost(uint64, optional, tag = "2")]
     pub next_offset: ::core::option::Option<u64>,
@@ -2666,7 +2695,10 @@ pub struct CallScheduleCoordinatorRequest {
     #[prost(uint32, tag = "1")]
     pub partition: u32,
     /// The request.
-    #[prost(oneof = "call_schedule_coordinator_request::Request", tags = "2, 3, 4, 7, 5, 8")]
+    #[prost(
+        oneof = "call_schedule_coordinator_request::Request",
+        tags = "2, 3, 4, 7, 5, 8"
+    )]
     pub request: ::core::option::Option<call_schedule_coordinator_request::Request>,
 }
 /// Nested message and enum types in `CallScheduleCoordinatorRequest`.
@@ -2948,13 +2980,17 @@ pub struct CallSchemaRegistryResponse {
     pub is_stale: bool,
     /// For `register`.
     #[prost(message, optional, tag = "3")]
-    pub registered: ::core::option::Option<super::super::v1::SchemaServiceRegisterResponse>,
+    pub registered: ::core::option::Option<
+        super::super::v1::SchemaServiceRegisterResponse,
+    >,
     /// For `delete`: the versions.
     #[prost(int32, repeated, tag = "4")]
     pub deleted: ::prost::alloc::vec::Vec<i32>,
     /// For `update_settings`.
     #[prost(message, optional, tag = "5")]
-    pub updated: ::core::option::Option<super::super::v1::SchemaServiceUpdateSettingsResponse>,
+    pub updated: ::core::option::Option<
+        super::super::v1::SchemaServiceUpdateSettingsResponse,
+    >,
     /// For `follow`: the records.
     #[prost(message, repeated, tag = "6")]
     pub records: ::prost::alloc::vec::Vec<SchemaRecord>,
@@ -3315,7 +3351,10 @@ pub struct CallTransactionCoordinatorRequest {
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
     /// The request.
-    #[prost(oneof = "call_transaction_coordinator_request::Request", tags = "3, 4, 5, 6, 7, 8")]
+    #[prost(
+        oneof = "call_transaction_coordinator_request::Request",
+        tags = "3, 4, 5, 6, 7, 8"
+    )]
     pub request: ::core::option::Option<call_transaction_coordinator_request::Request>,
 }
 /// Nested message and enum types in `CallTransactionCoordinatorRequest`.
@@ -3399,8 +3438,13 @@ pub struct ListTransactions {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CallTransactionCoordinatorResponse {
     /// The response.
-    #[prost(oneof = "call_transaction_coordinator_response::Response", tags = "1, 2, 3, 4, 5")]
-    pub response: ::core::option::Option<call_transaction_coordinator_response::Response>,
+    #[prost(
+        oneof = "call_transaction_coordinator_response::Response",
+        tags = "1, 2, 3, 4, 5"
+    )]
+    pub response: ::core::option::Option<
+        call_transaction_coordinator_response::Response,
+    >,
 }
 /// Nested message and enum types in `CallTransactionCoordinatorResponse`.
 pub mod call_transaction_coordinator_response {
@@ -4340,8 +4384,10 @@ pub struct MetadataImage {
     pub leases: ::prost::alloc::vec::Vec<LeaseImage>,
     /// The last addresses of removed nodes, by node id. Lacks nodes removed below feature level 4.
     #[prost(btree_map = "uint64, string", tag = "23")]
-    pub removed_node_addresses:
-        ::prost::alloc::collections::BTreeMap<u64, ::prost::alloc::string::String>,
+    pub removed_node_addresses: ::prost::alloc::collections::BTreeMap<
+        u64,
+        ::prost::alloc::string::String,
+    >,
     /// Users, rules and quotas. Absent until any are set, which requires feature level 4.
     #[prost(message, optional, tag = "24")]
     pub access: ::core::option::Option<AccessImage>,
@@ -4378,7 +4424,10 @@ pub struct MetadataImage {
     pub replication_rates: ::prost::alloc::vec::Vec<SetReplicationRates>,
     /// The index of the last RejectTopic for each name. Empty below feature level 6.
     #[prost(btree_map = "string, uint64", tag = "40")]
-    pub rejected_topics: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    pub rejected_topics: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
     /// The values of `ReassignPartition.desired_replicas` that still apply, by Raft group.
     #[prost(btree_map = "uint64, uint32", tag = "41")]
     pub desired_replicas: ::prost::alloc::collections::BTreeMap<u64, u32>,
@@ -4408,8 +4457,10 @@ pub struct MetadataImage {
     >,
     /// When each topic was created, by name. Lacks those created below feature level 9.
     #[prost(btree_map = "string, int64", tag = "112")]
-    pub topic_creation_times_ms:
-        ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, i64>,
+    pub topic_creation_times_ms: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        i64,
+    >,
 }
 /// A registered service instance.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5695,7 +5746,10 @@ pub struct ReplicaCheckpoint {
     pub queues: ::core::option::Option<PartitionQueuesImage>,
     /// The epoch of each writer fence's newest claim, by name.
     #[prost(btree_map = "string, uint64", tag = "25")]
-    pub fences: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    pub fences: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
     /// The batches with an idempotency key, oldest first, in 44 big-endian bytes each: the key's
     /// producer id, base offset, entry index, term and append time (8 bytes each), and record count.
     #[prost(bytes = "bytes", tag = "26")]

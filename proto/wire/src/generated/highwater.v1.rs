@@ -932,10 +932,10 @@ pub mod cluster_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Describes and administers the cluster. Any node accepts every call.
     #[derive(Debug, Clone)]
     pub struct ClusterServiceClient<T> {
@@ -975,13 +975,14 @@ pub mod cluster_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ClusterServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -1020,14 +1021,22 @@ pub mod cluster_service_client {
         pub async fn get_cluster(
             &mut self,
             request: impl tonic::IntoRequest<super::GetClusterRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetClusterResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GetClusterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.ClusterService/GetCluster");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/GetCluster",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.ClusterService", "GetCluster"));
@@ -1037,13 +1046,22 @@ pub mod cluster_service_client {
         pub async fn get_health(
             &mut self,
             request: impl tonic::IntoRequest<super::GetHealthRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetHealthResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GetHealthResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.ClusterService/GetHealth");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/GetHealth",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.ClusterService", "GetHealth"));
@@ -1053,14 +1071,22 @@ pub mod cluster_service_client {
         pub async fn get_metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::GetMetadataRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetMetadataResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GetMetadataResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.ClusterService/GetMetadata");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/GetMetadata",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.ClusterService", "GetMetadata"));
@@ -1074,12 +1100,18 @@ pub mod cluster_service_client {
             tonic::Response<tonic::codec::Streaming<super::WatchMetadataResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.ClusterService/WatchMetadata");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/WatchMetadata",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.ClusterService", "WatchMetadata"));
@@ -1089,18 +1121,27 @@ pub mod cluster_service_client {
         pub async fn transfer_leadership(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeadershipRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransferLeadershipResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::TransferLeadershipResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/highwater.v1.ClusterService/TransferLeadership",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ClusterService", "TransferLeadership"));
+                .insert(
+                    GrpcMethod::new("highwater.v1.ClusterService", "TransferLeadership"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Moves a partition to other nodes, or replaces a replica that has lost its data. Returns once
@@ -1108,18 +1149,27 @@ pub mod cluster_service_client {
         pub async fn reassign_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::ReassignPartitionRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReassignPartitionResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ReassignPartitionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/highwater.v1.ClusterService/ReassignPartition",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ClusterService", "ReassignPartition"));
+                .insert(
+                    GrpcMethod::new("highwater.v1.ClusterService", "ReassignPartition"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Cancels the removal of a draining node. For any other node, allows it to rejoin once with an
@@ -1128,14 +1178,25 @@ pub mod cluster_service_client {
         pub async fn add_node(
             &mut self,
             request: impl tonic::IntoRequest<super::AddNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddNodeResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AddNodeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.ClusterService/AddNode");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/AddNode",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.ClusterService", "AddNode"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ClusterService", "AddNode"));
             self.inner.unary(req, path, codec).await
         }
         /// Removes a live or dead node after moving its replicas to other nodes. Its id is never reused.
@@ -1143,14 +1204,22 @@ pub mod cluster_service_client {
         pub async fn remove_node(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::RemoveNodeResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveNodeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.ClusterService/RemoveNode");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/RemoveNode",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.ClusterService", "RemoveNode"));
@@ -1161,13 +1230,22 @@ pub mod cluster_service_client {
         pub async fn rebalance(
             &mut self,
             request: impl tonic::IntoRequest<super::RebalanceRequest>,
-        ) -> std::result::Result<tonic::Response<super::RebalanceResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::RebalanceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.ClusterService/Rebalance");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/Rebalance",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.ClusterService", "Rebalance"));
@@ -1178,14 +1256,22 @@ pub mod cluster_service_client {
         pub async fn check_health(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckHealthRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckHealthResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CheckHealthResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.ClusterService/CheckHealth");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/CheckHealth",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.ClusterService", "CheckHealth"));
@@ -1196,14 +1282,25 @@ pub mod cluster_service_client {
         pub async fn recover(
             &mut self,
             request: impl tonic::IntoRequest<super::RecoverRequest>,
-        ) -> std::result::Result<tonic::Response<super::RecoverResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::RecoverResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.ClusterService/Recover");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ClusterService/Recover",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.ClusterService", "Recover"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ClusterService", "Recover"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -2621,10 +2718,10 @@ pub mod group_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Manages consumer groups.
     #[derive(Debug, Clone)]
     pub struct GroupServiceClient<T> {
@@ -2664,13 +2761,14 @@ pub mod group_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             GroupServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -2716,58 +2814,96 @@ pub mod group_service_client {
             tonic::Response<tonic::codec::Streaming<super::JoinResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.GroupService/Join");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupService/Join",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.GroupService", "Join"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.GroupService", "Join"));
             self.inner.streaming(req, path, codec).await
         }
         /// Lists the groups that this node coordinates. With the request metadata `highwater-scope:  cluster`, it lists all groups, or fails with NOT_READY if a coordinator does not respond.
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::GroupServiceListRequest>,
-        ) -> std::result::Result<tonic::Response<super::GroupServiceListResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GroupServiceListResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.GroupService/List");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupService/List",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.GroupService", "List"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.GroupService", "List"));
             self.inner.unary(req, path, codec).await
         }
         /// Describes one group.
         pub async fn describe(
             &mut self,
             request: impl tonic::IntoRequest<super::GroupServiceDescribeRequest>,
-        ) -> std::result::Result<tonic::Response<super::GroupServiceDescribeResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GroupServiceDescribeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.GroupService/Describe");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupService/Describe",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.GroupService", "Describe"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.GroupService", "Describe"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes an empty group and its committed offsets.
         pub async fn delete(
             &mut self,
             request: impl tonic::IntoRequest<super::GroupServiceDeleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::GroupServiceDeleteResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GroupServiceDeleteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.GroupService/Delete");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupService/Delete",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.GroupService", "Delete"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.GroupService", "Delete"));
             self.inner.unary(req, path, codec).await
         }
         /// Commits offsets for an empty group; members commit on their Join stream instead. Offsets only
@@ -2775,14 +2911,22 @@ pub mod group_service_client {
         pub async fn commit_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CommitOffsetsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CommitOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.GroupService/CommitOffsets");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupService/CommitOffsets",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.GroupService", "CommitOffsets"));
@@ -2792,14 +2936,22 @@ pub mod group_service_client {
         pub async fn fetch_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchOffsetsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.GroupService/FetchOffsets");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupService/FetchOffsets",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.GroupService", "FetchOffsets"));
@@ -2809,14 +2961,22 @@ pub mod group_service_client {
         pub async fn reset_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::ResetOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ResetOffsetsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ResetOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.GroupService/ResetOffsets");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.GroupService/ResetOffsets",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.GroupService", "ResetOffsets"));
@@ -3305,7 +3465,10 @@ pub struct GetAttentionResponse {
     pub findings: ::prost::alloc::vec::Vec<Finding>,
     /// The number of further findings, by kind.
     #[prost(btree_map = "string, uint64", tag = "2")]
-    pub omitted: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    pub omitted: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
     /// Whether everything was checked.
     #[prost(bool, tag = "3")]
     pub is_complete: bool,
@@ -4175,7 +4338,9 @@ impl QueuePartitionState {
             Self::AllInFlight => "QUEUE_PARTITION_STATE_ALL_IN_FLIGHT",
             Self::Delayed => "QUEUE_PARTITION_STATE_DELAYED",
             Self::BlockedByKeys => "QUEUE_PARTITION_STATE_BLOCKED_BY_KEYS",
-            Self::TooManyUnacknowledged => "QUEUE_PARTITION_STATE_TOO_MANY_UNACKNOWLEDGED",
+            Self::TooManyUnacknowledged => {
+                "QUEUE_PARTITION_STATE_TOO_MANY_UNACKNOWLEDGED"
+            }
             Self::WorkersReconnecting => "QUEUE_PARTITION_STATE_WORKERS_RECONNECTING",
             Self::Paused => "QUEUE_PARTITION_STATE_PAUSED",
             Self::LeaderMissing => "QUEUE_PARTITION_STATE_LEADER_MISSING",
@@ -4193,11 +4358,17 @@ impl QueuePartitionState {
             "QUEUE_PARTITION_STATE_ALL_IN_FLIGHT" => Some(Self::AllInFlight),
             "QUEUE_PARTITION_STATE_DELAYED" => Some(Self::Delayed),
             "QUEUE_PARTITION_STATE_BLOCKED_BY_KEYS" => Some(Self::BlockedByKeys),
-            "QUEUE_PARTITION_STATE_TOO_MANY_UNACKNOWLEDGED" => Some(Self::TooManyUnacknowledged),
-            "QUEUE_PARTITION_STATE_WORKERS_RECONNECTING" => Some(Self::WorkersReconnecting),
+            "QUEUE_PARTITION_STATE_TOO_MANY_UNACKNOWLEDGED" => {
+                Some(Self::TooManyUnacknowledged)
+            }
+            "QUEUE_PARTITION_STATE_WORKERS_RECONNECTING" => {
+                Some(Self::WorkersReconnecting)
+            }
             "QUEUE_PARTITION_STATE_PAUSED" => Some(Self::Paused),
             "QUEUE_PARTITION_STATE_LEADER_MISSING" => Some(Self::LeaderMissing),
-            "QUEUE_PARTITION_STATE_BLOCKED_BY_TRANSACTION" => Some(Self::BlockedByTransaction),
+            "QUEUE_PARTITION_STATE_BLOCKED_BY_TRANSACTION" => {
+                Some(Self::BlockedByTransaction)
+            }
             "QUEUE_PARTITION_STATE_STUCK" => Some(Self::Stuck),
             _ => None,
         }
@@ -4941,7 +5112,10 @@ pub struct ListSetAsideResponse {
     pub copies: ::prost::alloc::vec::Vec<SetAsideCopy>,
     /// Why each other node did not list its copies, by its ID.
     #[prost(btree_map = "uint64, string", tag = "2")]
-    pub node_errors: ::prost::alloc::collections::BTreeMap<u64, ::prost::alloc::string::String>,
+    pub node_errors: ::prost::alloc::collections::BTreeMap<
+        u64,
+        ::prost::alloc::string::String,
+    >,
 }
 /// One copy of a partition.
 #[non_exhaustive]
@@ -6195,10 +6369,10 @@ pub mod registry_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Registers and discovers service instances.
     #[derive(Debug, Clone)]
     pub struct RegistryServiceClient<T> {
@@ -6238,13 +6412,14 @@ pub mod registry_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             RegistryServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6288,12 +6463,18 @@ pub mod registry_service_client {
             tonic::Response<super::RegistryServiceRegisterResponse>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.RegistryService/Register");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RegistryService/Register",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.RegistryService", "Register"));
@@ -6304,15 +6485,25 @@ pub mod registry_service_client {
         pub async fn renew(
             &mut self,
             request: impl tonic::IntoRequest<super::RegistryServiceRenewRequest>,
-        ) -> std::result::Result<tonic::Response<super::RegistryServiceRenewResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::RegistryServiceRenewResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.RegistryService/Renew");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RegistryService/Renew",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.RegistryService", "Renew"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RegistryService", "Renew"));
             self.inner.unary(req, path, codec).await
         }
         /// Removes an instance immediately. An unknown instance is not an error.
@@ -6323,12 +6514,18 @@ pub mod registry_service_client {
             tonic::Response<super::RegistryServiceDeregisterResponse>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.RegistryService/Deregister");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RegistryService/Deregister",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("highwater.v1.RegistryService", "Deregister"));
@@ -6338,15 +6535,25 @@ pub mod registry_service_client {
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::RegistryServiceListRequest>,
-        ) -> std::result::Result<tonic::Response<super::RegistryServiceListResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::RegistryServiceListResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.RegistryService/List");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RegistryService/List",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.RegistryService", "List"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RegistryService", "List"));
             self.inner.unary(req, path, codec).await
         }
         /// Streams a service's instances: the full list first, then changes. Changes are merged if the
@@ -6355,16 +6562,26 @@ pub mod registry_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::RegistryServiceWatchRequest>,
         ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::RegistryServiceWatchResponse>>,
+            tonic::Response<
+                tonic::codec::Streaming<super::RegistryServiceWatchResponse>,
+            >,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.RegistryService/Watch");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RegistryService/Watch",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.RegistryService", "Watch"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.RegistryService", "Watch"));
             self.inner.server_streaming(req, path, codec).await
         }
     }
@@ -6589,10 +6806,10 @@ pub mod ask_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Routes requests to service instances.
     #[derive(Debug, Clone)]
     pub struct AskServiceClient<T> {
@@ -6632,13 +6849,14 @@ pub mod ask_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AskServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6682,13 +6900,21 @@ pub mod ask_service_client {
             tonic::Response<tonic::codec::Streaming<super::ServeResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.AskService/Serve");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.AskService/Serve",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.AskService", "Serve"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.AskService", "Serve"));
             self.inner.streaming(req, path, codec).await
         }
         /// Sends a question to one instance of a service. Errors:
@@ -6701,13 +6927,21 @@ pub mod ask_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::AskRequest>,
         ) -> std::result::Result<tonic::Response<super::AskResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.AskService/Ask");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.AskService/Ask",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.AskService", "Ask"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.AskService", "Ask"));
             self.inner.unary(req, path, codec).await
         }
         /// Sends a question to every current instance, and streams the answers as they arrive. The stream
@@ -6720,13 +6954,21 @@ pub mod ask_service_client {
             tonic::Response<tonic::codec::Streaming<super::AskAllResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.AskService/AskAll");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.AskService/AskAll",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.AskService", "AskAll"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.AskService", "AskAll"));
             self.inner.server_streaming(req, path, codec).await
         }
     }
@@ -7126,7 +7368,10 @@ pub struct HealthReport {
     pub findings: ::prost::alloc::vec::Vec<HealthFinding>,
     /// The number of further findings, by kind.
     #[prost(btree_map = "string, uint64", tag = "3")]
-    pub omitted: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    pub omitted: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
     /// The partitions without a leader.
     #[prost(uint32, tag = "4")]
     pub leaderless_partitions: u32,
@@ -7785,10 +8030,10 @@ pub mod audit_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Controls the audit log of the node that receives the call.
     #[derive(Debug, Clone)]
     pub struct AuditServiceClient<T> {
@@ -7828,13 +8073,14 @@ pub mod audit_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AuditServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7873,16 +8119,25 @@ pub mod audit_service_client {
         pub async fn flush_audit(
             &mut self,
             request: impl tonic::IntoRequest<super::FlushAuditRequest>,
-        ) -> std::result::Result<tonic::Response<super::FlushAuditResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::FlushAuditResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.AuditService/FlushAudit");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.AuditService/FlushAudit",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.AuditService", "FlushAudit"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.AuditService", "FlushAudit"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -7984,10 +8239,10 @@ pub mod share_group_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Share groups have the same namespace and coordinators as consumer groups, and GroupService.Delete
     /// deletes them too. Their progress is in their queues.
     #[derive(Debug, Clone)]
@@ -8028,13 +8283,14 @@ pub mod share_group_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ShareGroupServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8073,15 +8329,25 @@ pub mod share_group_service_client {
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::ShareGroupServiceListRequest>,
-        ) -> std::result::Result<tonic::Response<super::ShareGroupServiceListResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ShareGroupServiceListResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/highwater.v1.ShareGroupService/List");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ShareGroupService/List",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("highwater.v1.ShareGroupService", "List"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ShareGroupService", "List"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the configurations of the groups that the caller may see. Any node has all of them.
@@ -8092,15 +8358,23 @@ pub mod share_group_service_client {
             tonic::Response<super::ShareGroupServiceListConfigsResponse>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/highwater.v1.ShareGroupService/ListConfigs");
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ShareGroupService/ListConfigs",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ShareGroupService", "ListConfigs"));
+                .insert(
+                    GrpcMethod::new("highwater.v1.ShareGroupService", "ListConfigs"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Changes a group's configuration, even before the group exists. Needs `admin` on the group, and
@@ -8112,16 +8386,23 @@ pub mod share_group_service_client {
             tonic::Response<super::ShareGroupServiceUpdateConfigResponse>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/highwater.v1.ShareGroupService/UpdateConfig",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ShareGroupService", "UpdateConfig"));
+                .insert(
+                    GrpcMethod::new("highwater.v1.ShareGroupService", "UpdateConfig"),
+                );
             self.inner.unary(req, path, codec).await
         }
     }

@@ -204,7 +204,9 @@ impl Disk for RealDisk {
         let entries = match fs::read_dir(dir) {
             Ok(entries) => entries,
             // A dangling link, as to a volume that is not mounted, is not an empty directory.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !dir.is_symlink() => {
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound && fs::read_link(dir).is_err() =>
+            {
                 return Ok(Vec::new());
             }
             Err(error) => return Err(error),

@@ -101,7 +101,7 @@ impl Engine {
         let is_later =
             |name: &&String| name.strip_suffix(".log").is_some_and(|it| it > last_sealed);
         let has_bytes =
-            |name: &String| self.disk().open(&dir.join(name), 0).is_ok_and(|it| it.len() > 0);
+            |name: &String| self.disk().open(&dir.join(name), 0).is_ok_and(|it| !it.is_empty());
         Ok(!names.iter().filter(is_later).any(has_bytes))
     }
 

@@ -29,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a problem that needs an operator must persist before `--wait` gives up. A partition can
 /// briefly appear lost while its replicas move.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long it may take to find a route to a node and call it.
+/// How long it may take to find a route to a node and call it, unless `--timeout` is shorter.
 const REACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long `--wait` looks for events at risk, once it has its result. Within these bounds, it is
@@ -256,9 +256,10 @@ async fn unreachable_nodes(
 ) -> Result<Vec<String>, Failure> {
     let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
     let alive = cluster.nodes.into_iter().filter(|node| node.alive);
+    let timeout = REACH_TIMEOUT.min(session.timeout);
     let probes = alive.filter(|node| !dead_nodes.contains(&node.id)).map(|node| async move {
-        let problem = tokio::time::timeout(REACH_TIMEOUT, reachability_problem(admin, &node)).await;
-        problem.unwrap_or_else(|_elapsed| Some(no_response(&node, REACH_TIMEOUT)))
+        let problem = tokio::time::timeout(timeout, reachability_problem(admin, &node)).await;
+        problem.unwrap_or_else(|_elapsed| Some(no_response(&node, timeout)))
     });
     Ok(futures::future::join_all(probes).await.into_iter().flatten().collect())
 }

@@ -2,8 +2,9 @@
 //! partitions lack, in the form that `produce` accepts.
 
 mod compare;
+mod merge;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 
@@ -20,7 +21,6 @@ use crate::views::RecordView;
 
 const CONCURRENT_COMPARISONS_MAX: usize = 16;
 const FORGOTTEN_TOPICS_HINT: &str = "'broker-cli cluster lost-events' lists all copies; name a topic that the cluster no longer knows by its ID";
-const OTHER_COPY_HINT: &str = "another copy may have them: select it with --node and --directory";
 
 #[derive(Debug, Serialize)]
 struct CopyView<'a> {
@@ -118,7 +118,7 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     }
     copies.retain(|copy| copy.error.is_none() || !is_required(&copy));
     match choose(&copies, args.offset) {
-        Ok((copy, ranges)) => print_events(&admin, copy, &ranges).await.and(search),
+        Ok((chosen, ranges)) => print_events(&admin, &chosen, &ranges).await.and(search),
         Err(failure) => search.and(Err(failure)),
     }
 }
@@ -147,10 +147,8 @@ fn check_intact<'a>(copies: impl IntoIterator<Item = &'a SetAsideCopy>) -> Resul
     let Some(copy) = copies.into_iter().find(|copy| copy.end_offset.is_none()) else {
         return Ok(());
     };
-    let SetAsideCopy { directory, node, .. } = copy;
-    let message =
-        format!("{directory} on node {node} is damaged, so some of its events may be missing");
-    Err(Failure::error(message).hint(OTHER_COPY_HINT))
+    let message = format!("{} is damaged, so some of its events may be missing", location(copy));
+    Err(Failure::error(message).hint("--node and --directory select another copy"))
 }
 
 fn is_identified(copy: &SetAsideCopy) -> bool {
@@ -192,7 +190,7 @@ fn check_readable<'a>(
     else {
         return Ok(());
     };
-    let message = format!("cannot read {} on node {}: {error}", copy.directory, copy.node);
+    let message = format!("cannot read {}: {error}", location(copy));
     Err(Failure::error(message).hint(format!("--directory selects one copy, and {remedy}")))
 }
 
@@ -266,15 +264,15 @@ fn copy_table(copies: &[SetAsideCopy], is_complete: bool) -> String {
     table(&["topic", "partition", "node", "directory", "lost offsets"], rows)
 }
 
-/// Returns the copy to read among those of one partition, and the offsets to read.
+/// Returns the copies to read among those of one partition, and the offsets to read.
 fn choose(
     copies: &[SetAsideCopy],
     offset: Option<i64>,
-) -> Result<(&SetAsideCopy, Vec<Range<i64>>), Failure> {
+) -> Result<(Vec<&SetAsideCopy>, Vec<Range<i64>>), Failure> {
     let ranges =
         |copy| offset.map_or_else(|| lost_ranges(copy), |it| Vec::from_iter(Some(it..i64::MAX)));
     let candidates: Vec<_> = copies.iter().filter(|copy| !ranges(copy).is_empty()).collect();
-    let Some(&longest) = candidates.iter().max_by_key(|copy| copy.end_offset) else {
+    let Some(&first) = candidates.first() else {
         return Err(match copies {
             [] => Failure::new(Exit::NotFound, "found no such copy").hint(FORGOTTEN_TOPICS_HINT),
             _ => Failure::new(
@@ -284,54 +282,41 @@ fn choose(
             .hint("--offset prints a copy's events from any offset"),
         });
     };
-    // The replicas that one recovery has set aside differ only in their length.
-    let is_covered = |copy: &&SetAsideCopy| {
-        *copy == longest || (copy.node != longest.node && lost_ranges(copy) == lost_ranges(longest))
-    };
-    if !candidates.iter().all(is_covered) {
-        let names = candidates.iter().map(|it| format!("{} on node {}", it.directory, it.node));
-        let message =
-            format!("several copies may have other events: {}", list(&Vec::from_iter(names)));
+    // The events of an earlier recovery may have been published already.
+    let nodes = BTreeSet::from_iter(candidates.iter().map(|copy| copy.node));
+    let is_one_recovery = nodes.len() == candidates.len()
+        && candidates.iter().all(|copy| lost_ranges(copy) == lost_ranges(first));
+    if !is_one_recovery {
+        let message = format!("several copies may have other events: {}", locations(&candidates));
         return Err(Failure::usage(message).hint("select one with --node and --directory"));
     }
-    Ok((longest, ranges(longest)))
+    Ok((candidates, ranges(first)))
+}
+
+fn location(copy: &SetAsideCopy) -> String {
+    format!("{} on node {}", copy.directory, copy.node)
+}
+
+fn locations(copies: &[&SetAsideCopy]) -> String {
+    list(&Vec::from_iter(copies.iter().copied().map(location)))
 }
 
 async fn print_events(
     admin: &Admin,
-    copy: &SetAsideCopy,
+    copies: &[&SetAsideCopy],
     ranges: &[Range<i64>],
 ) -> Result<(), Failure> {
-    let source = format!("{} on node {}", copy.directory, copy.node);
-    let (topic, context) = (name(copy).into(), format!("reading {source}"));
     let mut out = BufWriter::new(io::stdout());
-    let from = ranges.first().map_or(0, |first| first.start);
-    let (mut next, mut printed, mut damaged) = (Some(from), 0_u64, Vec::new());
-    // The first wanted offset from `next` on.
-    let wanted = |next: i64| Some(ranges.iter().find(|it| it.end > next)?.start.max(next));
-    while let Some(offset) = next.and_then(wanted) {
-        let page = admin.read_set_aside(copy, offset).await;
-        let page = page.map_err(|error| Failure::from(error).context(&context))?;
-        next = page.next_offset;
-        let skipped = page.damaged.iter().filter_map(|it| Some(wanted(it.start)?..it.end));
-        damaged.extend(skipped.filter(|it| !it.is_empty()).map(|it| describe_range(copy, &it)));
-        for batch in page.batches {
-            let events = batch.events(&topic, copy.partition);
-            let events = events.map_err(|why| Failure::error(why).context(&context))?;
-            for event in events.iter().filter(|event| wanted(event.offset) == Some(event.offset)) {
-                let json =
-                    serde_json::to_string(&RecordView::from(event)).map_err(io::Error::from)?;
-                quiet_on_broken_pipe(writeln!(out, "{}", escape::line(&json)))?;
-                printed += 1;
-            }
-        }
-        quiet_on_broken_pipe(out.flush())?;
+    let mut merged = merge::MergedCopies::new(admin, copies, ranges);
+    let mut printed = 0_u64;
+    while let Some(event) = merged.next().await {
+        let json = serde_json::to_string(&RecordView::from(&event)).map_err(io::Error::from)?;
+        quiet_on_broken_pipe(writeln!(out, "{}", escape::line(&json)))?;
+        printed += 1;
     }
-    notice(&format!("printed {} from offset {from} of {source}", count(printed, "event")));
-    if damaged.is_empty() {
-        return check_intact([copy]);
-    }
-    let message =
-        format!("the events at offsets {} are damaged, and were not printed", list(&damaged));
-    Err(Failure::error(message).hint(OTHER_COPY_HINT))
+    quiet_on_broken_pipe(out.flush())?;
+    let (events, from) = (count(printed, "event"), ranges.first().map_or(0, |first| first.start));
+    notice(&format!("printed {events} from offset {from} of {}", locations(copies)));
+    merged.finish()?;
+    check_intact(copies.iter().copied())
 }

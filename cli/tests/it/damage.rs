@@ -29,7 +29,18 @@ impl Nodes {
 
     /// Flips a bit of `text` in the first partition's segment on a stopped node.
     fn damage(&self, index: usize, text: &str) {
-        let entries = std::fs::read_dir(self.data_dirs[index].join("groups/1")).unwrap();
+        self.damage_in(index, "groups/1", text);
+    }
+
+    /// Copies the first partition's replica on a stopped node to `set-aside/1-1`.
+    fn set_copy_aside(&self, index: usize) {
+        let data_dir = &self.data_dirs[index];
+        std::fs::create_dir_all(data_dir.join("set-aside")).unwrap();
+        copy_dir(&data_dir.join("groups/1"), &data_dir.join("set-aside/1-1"));
+    }
+
+    fn damage_in(&self, index: usize, directory: &str, text: &str) {
+        let entries = std::fs::read_dir(self.data_dirs[index].join(directory)).unwrap();
         let mut paths = entries.map(|entry| entry.unwrap().path());
         let segment = paths.find(|path| path.extension().is_some_and(|it| it == "log")).unwrap();
         let mut bytes = std::fs::read(&segment).unwrap();
@@ -209,9 +220,7 @@ fn deletion_of_copies_names_those_that_it_has_checked() {
     nodes.run_ok("topic create orders -p1");
     nodes.produce("produce orders", "first\n");
     nodes.kill(&[0]);
-    let data_dir = &nodes.data_dirs[0];
-    std::fs::create_dir_all(data_dir.join("set-aside")).unwrap();
-    copy_dir(&data_dir.join("groups/1"), &data_dir.join("set-aside/1-1"));
+    nodes.set_copy_aside(0);
     nodes.restart(&[0], || ());
 
     // A request for all would also delete a copy that is set aside during the prompt.
@@ -230,12 +239,8 @@ fn damaged_events_of_a_copy_are_reported_instead_of_skipped() {
         nodes.produce("produce orders", event);
     }
     nodes.kill(&[0]);
-    let data_dir = &nodes.data_dirs[0];
-    std::fs::create_dir_all(data_dir.join("set-aside")).unwrap();
-    nodes.damage(0, "second");
-    copy_dir(&data_dir.join("groups/1"), &data_dir.join("set-aside/1-1"));
-    // Flips the bit back, so that only the copy is damaged.
-    nodes.damage(0, "recond");
+    nodes.set_copy_aside(0);
+    nodes.damage_in(0, "set-aside/1-1", "second");
     nodes.restart(&[0], || ());
 
     let printed = nodes.run("cluster lost-events orders -p0 --offset 0");
@@ -243,11 +248,82 @@ fn damaged_events_of_a_copy_are_reported_instead_of_skipped() {
     assert!(stderr(&printed).contains("offsets 1 to 1 are damaged"), "{printed:?}");
     assert_eq!(printed.status.code(), Some(1));
 
-    let segments = std::fs::read_dir(data_dir.join("set-aside/1-1")).unwrap().flatten();
+    let segments = std::fs::read_dir(nodes.data_dirs[0].join("set-aside/1-1")).unwrap().flatten();
     let segments = segments.map(|it| it.path()).filter(|it| it.extension() == Some("log".as_ref()));
     segments.for_each(|path| std::fs::remove_file(path).unwrap());
     let printed = nodes.run("cluster lost-events orders -p0 --offset 0");
     assert_eq!((printed.stdout.len(), printed.status.code()), (0, Some(1)), "{printed:?}");
+}
+
+fn printed_values(output: &std::process::Output) -> Vec<Value> {
+    let value = |line: &str| serde_json::from_str::<Value>(line).unwrap()["value"].take();
+    stdout(output).lines().map(value).collect()
+}
+
+#[test]
+fn copies_supply_each_others_damaged_events() {
+    let nodes = damage_replicas([&[], &[], &[]]);
+    for (index, event) in [(0, "second"), (1, "third")] {
+        nodes.set_copy_aside(index);
+        nodes.damage_in(index, "set-aside/1-1", event);
+    }
+    nodes.restart(&[0, 1, 2], || ());
+    nodes.run_ok("cluster health --wait");
+    let line = "cluster lost-events orders -p0 --offset 0";
+    let printed = nodes.run(line);
+    assert!(printed.status.success(), "{printed:?}");
+    assert_eq!(printed_values(&printed), ["first", "second", "third", "fourth"]);
+
+    nodes.damage_in(1, "set-aside/1-1", "second");
+    let printed = nodes.run(line);
+    assert_eq!(printed_values(&printed), ["first", "third", "fourth"]);
+    let damage = "offsets 1 to 1 are damaged in set-aside/1-1 on node 2";
+    assert!(stderr(&printed).contains(damage) && !printed.status.success(), "{printed:?}");
+}
+
+#[test]
+fn a_longer_copy_hides_no_event_of_a_shorter_one() {
+    let nodes = Nodes::start(3);
+    nodes.run_ok("topic create orders -p1");
+    nodes.produce("produce orders", "common\n");
+    let snapshot = |index: usize| nodes.dir.path().join(format!("snapshot-{index}"));
+    let stop = || {
+        nodes.run_ok("cluster health --wait");
+        nodes.kill(&[0, 1, 2]);
+    };
+    stop();
+    (0..3).for_each(|index| copy_dir(&nodes.data_dirs[index], &snapshot(index)));
+    // Both histories continue from the snapshots, and leave a copy on another node.
+    for (node, events) in [(0, "long\nlonger\n"), (1, "short\n")] {
+        nodes.restart(&[0, 1, 2], || ());
+        nodes.produce("produce orders", events);
+        nodes.run_ok(&format!("cluster transfer-leader orders -p0 --to {}", node + 1));
+        stop();
+        nodes.set_copy_aside(node);
+        copy_dir(&nodes.data_dirs[node].join("set-aside"), &snapshot(node).join("set-aside"));
+        (0..3).for_each(|index| copy_dir(&snapshot(index), &nodes.data_dirs[index]));
+    }
+    nodes.restart(&[0, 1, 2], || ());
+    nodes.run_ok("cluster health --wait");
+    let printed = nodes.run("cluster lost-events orders -p0 --offset 0");
+    assert_eq!(printed_values(&printed), ["common", "long", "short", "longer"], "{printed:?}");
+}
+
+#[test]
+fn a_copy_with_the_replica_file_of_another_topic_is_not_taken_for_that_topic() {
+    let nodes = Nodes::start(1);
+    for topic in ["orders", "other"] {
+        nodes.run_ok(&format!("topic create {topic} -p1"));
+        nodes.produce(&format!("produce {topic}"), topic);
+    }
+    nodes.kill(&[0]);
+    nodes.set_copy_aside(0);
+    let path = |name: &str| nodes.data_dirs[0].join(name);
+    std::fs::copy(path("groups/2/replica"), path("set-aside/1-1/replica")).unwrap();
+    nodes.restart(&[0], || ());
+    let printed = nodes.run("cluster lost-events orders -p0 --offset 0");
+    assert_eq!(printed_values(&printed), ["orders"], "{printed:?}");
+    assert_eq!(nodes.run("cluster lost-events other -p0 --offset 0").status.code(), Some(3));
 }
 
 #[test]
@@ -265,8 +341,7 @@ fn a_copy_without_its_last_segment_is_damaged() {
         .runtime
         .block_on(until("a sealed segment", || async { last_file(&replica, "index").is_some() }));
     nodes.kill(&[0]);
-    std::fs::create_dir_all(copy.parent().unwrap()).unwrap();
-    copy_dir(&replica, &copy);
+    nodes.set_copy_aside(0);
     nodes.restart(&[0], || ());
     let line = "cluster lost-events orders -p0 --offset 0";
     assert_eq!(nodes.run_ok(line).lines().count(), 2);
@@ -326,8 +401,7 @@ fn a_search_that_misses_a_node_prints_the_rest_and_fails() {
     nodes.run_ok("cluster health --wait");
     nodes.kill(&[0]);
     let set_aside = |index: usize| nodes.data_dirs[index].join("set-aside");
-    std::fs::create_dir_all(set_aside(0)).unwrap();
-    copy_dir(&nodes.data_dirs[0].join("groups/1"), &set_aside(0).join("1-1"));
+    nodes.set_copy_aside(0);
     nodes.restart(&[0], || ());
     _ = std::fs::remove_dir(set_aside(1));
     std::os::unix::fs::symlink("unmounted", set_aside(1)).unwrap();

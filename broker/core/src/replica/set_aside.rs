@@ -28,7 +28,7 @@ const PAGE_BYTES: usize = 2 << 20;
 pub(crate) struct RetiredCopy {
     /// Relative to the data directory.
     pub(crate) directory: String,
-    /// Empty apart from the group's ID, if the `replica` file is damaged.
+    /// Empty apart from the group's ID, if the `replica` file is damaged or another log's.
     pub(crate) state: ReplicaState,
 }
 
@@ -60,7 +60,9 @@ impl Engine {
         directory: &str,
     ) -> Result<RetiredCopy, StorageError> {
         let dir = self.inner.config.dir.join(directory);
-        let state = unless_corrupt(ReplicaFiles::new(Arc::clone(self.disk()), &dir).load_state())?;
+        let log = self.open_damaged_log(&dir)?;
+        let files = ReplicaFiles::new(Arc::clone(self.disk()), &dir).of_log(log.identity(), false);
+        let state = unless_corrupt(files.load_state())?;
         let mut state = state.unwrap_or(ReplicaState { group_id, ..ReplicaState::default() });
         if dir == self.group_dir(group_id) {
             state.conflict = self.conflict_of(group_id).or(state.conflict);
@@ -169,6 +171,11 @@ impl Engine {
         Ok(split)
     }
 
+    fn open_damaged_log(&self, dir: &Path) -> Result<DamagedLog, StorageError> {
+        let named = ReplicaFiles::new(Arc::clone(self.disk()), dir).named_logs()?;
+        DamagedLog::open(Arc::clone(self.disk()), dir, &named)
+    }
+
     /// Visits a copy's entries from the file that holds offset `from`. The second argument of `visit`
     /// says whether they are compacted.
     fn walk_copy(
@@ -177,8 +184,7 @@ impl Engine {
         from: u64,
         mut visit: impl FnMut(Piece, bool) -> ControlFlow<()>,
     ) -> Result<(), StorageError> {
-        let named = ReplicaFiles::new(Arc::clone(self.disk()), dir).named_logs()?;
-        let mut log = DamagedLog::open(Arc::clone(self.disk()), dir, &named)?;
+        let mut log = self.open_damaged_log(dir)?;
         let Some(start) = log.start() else { return Ok(()) };
         let mut flow = ControlFlow::Continue(());
         if from < start.next_offset {

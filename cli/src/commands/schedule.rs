@@ -67,9 +67,14 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
             let filter = select(topic.clone(), prefix.clone(), created_by.clone());
             // Schedules that are created during the prompt are not part of what the user confirms.
             let selected = list(session, &admin, filter, usize::MAX).await?;
-            // With --created-by, released scripts rely on success for a deleted topic.
-            if selected.is_empty() && created_by.is_none() {
-                check_empty_selection(session, &admin, topic, prefix).await?;
+            if selected.is_empty() {
+                match check_empty_selection(session, &admin, topic, prefix).await {
+                    // Released scripts rely on success for a deleted topic or a restricted user.
+                    Err(failure) if created_by.is_some() && is_refusal(&failure) => {
+                        notice(&format!("warning: {}", failure.message()));
+                    }
+                    checked => checked?,
+                }
             }
             if dry_run {
                 return show_selection(session, &selected);
@@ -115,6 +120,10 @@ fn show_selection(
     output::show(session.format(), &views, |views| list_table(views))?;
     notice(&format!("selected {}; nothing was cancelled", output::count(views.len(), "schedule")));
     Ok(())
+}
+
+fn is_refusal(failure: &Failure) -> bool {
+    [Exit::NotFound as u8, Exit::NotAllowed as u8].contains(&failure.exit_code())
 }
 
 /// Fails if a selection may be empty for another reason than that nothing is scheduled.

@@ -168,6 +168,8 @@ fn schedules_of_a_topic_or_prefix_are_counted_and_then_cancelled() {
     assert_eq!(none, "cancelled 0 schedules\n");
     assert_eq!(cancel(&["-y", "--prefix", "tri*"]).status.code(), Some(2));
     assert_eq!(cancel(&["-y", "--topic", "ordres"]).status.code(), Some(3));
+    let misspelt = cancel(&["-y", "--topic", "ordres", "--created-by", "shop"]);
+    assert!(misspelt.status.success() && stderr(&misspelt).contains("'ordres'"), "{misspelt:?}");
     assert!(stderr(&cancel(&["trial"])).contains("are still scheduled"));
     assert_eq!(stderr(&cancel(&["-y", "--prefix", "tri"])), "cancelled 1 schedule\n");
     assert_eq!(stderr(&cancel(&["-y", "--topic", "orders"])), "cancelled 1 schedule\n");

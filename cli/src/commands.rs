@@ -323,7 +323,7 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
             if all {
                 return recover::all::run(session, topic, from, choice, dry_run).await;
             }
-            recover::run(session, topic.as_deref().zip(partition), from, choice).await
+            recover::run(session, topic.as_deref().zip(partition), from, choice, dry_run).await
         }
         Cluster::LostEvents(args) => lost_events::run(session, args).await,
         Cluster::Members { none_at } => cluster::members(session, &none_at).await,

@@ -179,8 +179,8 @@ pub(crate) enum Cluster {
         /// all nodes are up, this includes the metadata.
         #[arg(long)]
         all: bool,
-        /// With --all, only list the copies that would be used.
-        #[arg(long, conflicts_with_all = ["partition", "metadata"])]
+        /// Show which copies would be used and what would be lost, without changing anything.
+        #[arg(long)]
         dry_run: bool,
         /// Give up uploaded events that cannot be read, or that conflict with the replica.
         #[arg(long, conflicts_with = "metadata")]

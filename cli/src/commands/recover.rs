@@ -190,6 +190,7 @@ pub(crate) async fn run(
     lost: Option<(&str, u32)>,
     from: Option<u64>,
     choice: UploadsChoice,
+    is_dry_run: bool,
 ) -> Result<(), Failure> {
     let topics: Vec<&str> = lost.iter().map(|(topic, _)| *topic).collect();
     let (lost, name) = match lost {
@@ -212,6 +213,9 @@ pub(crate) async fn run(
     // There is nothing to confirm if the broker is going to refuse.
     if let Some(obstacle) = plan_from(&copies, from).and_then(|plan| plan.obstacle.as_ref()) {
         return Err(Failure::error(format!("cannot recover {name}: {obstacle}")));
+    }
+    if is_dry_run {
+        return session.preview(&loss);
     }
     session.confirm(&loss)?;
     let recovered = admin.recover_with(lost, Some(from), choice).await;

@@ -134,6 +134,12 @@ fn a_salvage_loses_only_what_no_replica_has() {
     ]);
     nodes.restart(&[0, 1, 2], || ());
     nodes.until_output("cluster recover --all --dry-run", "damaged events at offset 1\n");
+    let preview = nodes.run("cluster recover orders -p0 --from 1 --dry-run");
+    assert!(
+        preview.status.success() && stderr(&preview).contains("without --dry-run"),
+        "{preview:?}"
+    );
+    assert!(nodes.run_ok("cluster recover --all --dry-run").contains("damaged events"));
     nodes.run_ok("cluster recover --all");
     nodes.run_ok("cluster health --wait");
     assert_eq!(nodes.run_ok("consume orders"), "first\nthird\nfourth\n");

@@ -342,7 +342,7 @@ impl Locks {
                 (_, None) => lock.confirm(request.sent_at),
                 (_, Some(refusal)) => {
                     let v1::QueueReceipt { partition, offset, .. } = lock.receipt;
-                    tracing::warn!(partition, offset, %refusal, "lost the lock on a message");
+                    tracing::warn!(partition, offset, %refusal, "lost the lock on an event");
                     lock.stage = Stage::Lost;
                     lock.validity.set(None);
                 }
@@ -373,7 +373,7 @@ impl Locks {
 
 fn respond(reply: Option<Reply>, outcome: Result<(), Refusal>) {
     if let Some(Err(Err(refusal))) = reply.map(|reply| reply.send(outcome)) {
-        tracing::warn!(%refusal, "a message was not settled, and may be delivered again");
+        tracing::warn!(%refusal, "an event was not settled, and may be delivered again");
     }
 }
 

@@ -127,7 +127,7 @@ impl Deref for QueueMessage {
 impl Drop for QueueMessage {
     fn drop(&mut self) {
         if let Some(lock) = self.lock {
-            let reason = "the worker dropped the message without settling it".to_owned();
+            let reason = "the worker dropped the event without settling it".to_owned();
             let retry = Action::new(SettleAction::Retry, reason, None);
             self.driver.send(Command::Settle(lock, retry, None));
         }

@@ -426,7 +426,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     /// Describes a setting that a worker of queues cannot apply.
     fn group_only_setting(&self) -> Option<&'static str> {
         if self.is_exactly_once {
-            Some("a transaction cannot acknowledge a queue's messages: remove .exactly_once()")
+            Some("a transaction cannot acknowledge a queue's events: remove .exactly_once()")
         } else if self.dead_letter.is_some() {
             Some("the queue's setting dead_letter_topic applies: remove .dead_letter(...)")
         } else if self.membership.is_some() {

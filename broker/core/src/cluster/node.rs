@@ -457,6 +457,7 @@ impl Node {
     }
 
     /// Handles `NodeService.GetFoundingState`: returns this node's bootstrap and membership state.
+    /// The call keeps its released name, although peers also use it as their ping.
     pub fn founding_state(
         &self,
         request: &internal::GetFoundingStateRequest,

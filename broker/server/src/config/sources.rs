@@ -130,7 +130,8 @@ pub struct Flags {
     /// address]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub internal_advertise: Option<String>,
-    /// Bind address for health checks and metrics (listen.http) [default: 127.0.0.1:7422]
+    /// Bind address for health checks and metrics; for the HTTP API, see --web-listen (listen.http)
+    /// [default: 127.0.0.1:7422]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub http_listen: Option<String>,
     /// Bind address for Kafka clients, or off (kafka.listen) [default: 127.0.0.1:9092]

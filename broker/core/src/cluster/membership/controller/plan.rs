@@ -147,11 +147,12 @@ impl MoveQueue {
         if self.moves.is_empty() {
             return Vec::new();
         }
-        // Moves that cannot continue are not counted. A repair competes only with other repairs.
-        let (mut all, mut awaited) = (0, 0);
+        // At most `slots` moves run at once; a blocked move takes no slot. Background moves leave
+        // their slots to the others, so that balancing never delays a repair.
+        let (mut running, mut foreground) = (0, 0);
         for partition in state.moving().filter(|it| state.wait_of(it).is_none()) {
-            all += 1;
-            awaited += usize::from(!state.metadata.balance.cause(partition.group).is_background);
+            running += 1;
+            foreground += usize::from(!state.metadata.balance.cause(partition.group).is_background);
         }
         let slots = MOVES_MAX.max(MOVES_PER_NODE_MAX * state.nodes.len());
         let (lost, may_balance) = (lost_nodes(state), may_balance(state));
@@ -173,14 +174,14 @@ impl MoveQueue {
             if !is_still_wanted || partition.reassignments != next.reassignments {
                 continue;
             }
-            if !next.is_redirect && (if is_background { all } else { awaited }) >= slots {
+            if !next.is_redirect && (if is_background { running } else { foreground }) >= slots {
                 self.moves.push_front(next);
                 break;
             }
             let purpose = if is_background { Purpose::Replacement } else { purpose_of(reason) };
             if layout.reserve(&next.added, next.load, purpose).is_ok() {
-                all += 1;
-                awaited += usize::from(!is_background);
+                running += 1;
+                foreground += usize::from(!is_background);
                 started.push(next);
             }
         }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use highwater_broker::config::Config;
 use highwater_broker::{Broker, StartError};
+use highwater_client::{Client, Record};
 use highwater_proto::batch::{BatchBuilder, Compression};
 use highwater_proto::v1;
 use highwater_proto::v1::ask_service_client::AskServiceClient;
@@ -528,4 +529,19 @@ pub(crate) async fn http_get(address: SocketAddr, path: &str) -> (u16, String) {
     let code = response.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap();
     let body = response.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap();
     (code, body)
+}
+
+/// Publishes each record once the previous one is acknowledged. Returns the offset after the last.
+pub(crate) async fn publish_in_turn(
+    client: &Client,
+    topic: &str,
+    records: impl IntoIterator<Item = impl Into<Record>>,
+) -> i64 {
+    let producer = client.producer(topic).build();
+    let mut end_offset = 0;
+    for record in records {
+        let ticket = soon("room in the producer's buffer", producer.send(record)).await.unwrap();
+        end_offset = soon("an acknowledgement", ticket).await.unwrap().offset + 1;
+    }
+    end_offset
 }

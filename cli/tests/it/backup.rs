@@ -205,7 +205,7 @@ fn offsets_are_preserved_for_trimmed_and_empty_partitions() {
     }
     cluster.run_ok(&["backup", "create", path]);
     // The second run appends to the data of the first.
-    assert!(cluster.produce(&["produce", "some"], b"four\n").status.success());
+    cluster.publish("some", "four\n");
     cluster.run_ok(&["backup", "create", path]);
     for topic in ["some", "none"] {
         cluster.run_ok(&["topic", "delete", topic, "--yes"]);
@@ -218,6 +218,6 @@ fn offsets_are_preserved_for_trimmed_and_empty_partitions() {
     };
     assert_eq!((ends("some"), ends("none")), ((Some(2), Some(4)), (Some(3), Some(3))));
     assert_eq!(cluster.run_ok(&["consume", "some", "-f", "%o %v\\n"]), "2 three\n3 four\n");
-    assert!(cluster.produce(&["produce", "none"], b"four\n").status.success());
+    cluster.publish("none", "four\n");
     assert_eq!(cluster.run_ok(&["consume", "none", "-f", "%o %v\\n"]), "3 four\n");
 }

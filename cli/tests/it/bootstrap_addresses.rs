@@ -1,81 +1,45 @@
 //! Clients that reach the brokers through mapped ports or a load balancer, at addresses that no
 //! broker advertises.
 
-use std::net::SocketAddr;
 use std::process::Output;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_broker::Broker;
-use highwater_broker::config::Config;
 use highwater_client::{Client, GroupOffset, NewTopic};
+use highwater_testing::direct::{Nodes, publish_to_each_partition};
 use highwater_testing::proxy::Proxy;
 use highwater_testing::{free_address, soon, until};
 use rcgen::SanType;
-use tempfile::TempDir;
 use tokio::net::TcpListener;
 
 use crate::certs::TestCa;
 use crate::{stderr, stdout};
 
-/// Brokers with any advertised address. A `highwater_testing::Cluster` advertises its proxies.
-struct Nodes {
-    brokers: Vec<Broker>,
-    dir: TempDir,
+/// Starts nodes that all advertise one unreachable address, as containers of one image do.
+async fn start_unreachable(count: usize) -> (Nodes, String) {
+    let dead = free_address();
+    (Nodes::start(count, |_, config| config.listen.advertise = Some(dead.clone())).await, dead)
 }
 
-impl Nodes {
-    async fn start(count: usize, change: impl Fn(&mut Config)) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let seeds: Vec<String> = (0..count).map(|_| free_address()).collect();
-        let mut brokers = Vec::new();
-        for (index, seed) in seeds.iter().enumerate() {
-            let mut config = crate::cluster::config(dir.path().join(index.to_string()));
-            config.node.seeds.clone_from(&seeds);
-            config.listen.internal.clone_from(seed);
-            change(&mut config);
-            brokers.push(Broker::start(config).await.unwrap());
-        }
-        soon("readiness", join_all(brokers.iter().map(Broker::wait_ready))).await;
-        Self { brokers, dir }
-    }
-
-    /// Starts nodes that all advertise one unreachable address, as containers of one image do.
-    async fn start_unreachable(count: usize) -> (Self, String) {
-        let dead = free_address();
-        (Self::start(count, |config| config.listen.advertise = Some(dead.clone())).await, dead)
-    }
-
-    fn addresses(&self) -> Vec<SocketAddr> {
-        self.brokers.iter().map(Broker::client_addr).collect()
-    }
-
-    /// Maps a port to each node. Returns the proxies and their addresses as a list of servers.
-    async fn map_ports(&self) -> (Vec<Proxy>, String) {
-        let starting = self.addresses().into_iter().map(|address| Proxy::to(vec![address]));
-        let ports = join_all(starting).await;
-        let servers: Vec<String> = ports.iter().map(|port| port.address.to_string()).collect();
-        (ports, servers.join(","))
-    }
-
-    fn cli(&self, servers: &str, timeout: &str, arguments: &[&str]) -> Output {
-        let arguments = [&["--server", servers, "--timeout", timeout], arguments].concat();
-        tokio::task::block_in_place(|| {
-            crate::cluster::produce(self.dir.path(), &arguments, b"hello\n")
-        })
-    }
-
-    fn run_ok(&self, servers: &str, arguments: &[&str]) -> String {
-        let output = self.cli(servers, "60s", arguments);
-        assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
-        stdout(&output)
-    }
+/// Maps a port to each node. Returns the proxies and their addresses as a list of servers.
+async fn map_ports(nodes: &Nodes) -> (Vec<Proxy>, String) {
+    let starting = nodes.addresses().into_iter().map(|address| Proxy::to(vec![address]));
+    let ports = join_all(starting).await;
+    let servers: Vec<String> = ports.iter().map(|port| port.address.to_string()).collect();
+    (ports, servers.join(","))
 }
 
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        self.brokers.iter().for_each(Broker::abandon);
-    }
+fn cli(nodes: &Nodes, servers: &str, timeout: &str, arguments: &[&str]) -> Output {
+    let arguments = [&["--server", servers, "--timeout", timeout], arguments].concat();
+    tokio::task::block_in_place(|| {
+        crate::cluster::produce(nodes.dir.path(), &arguments, b"hello\n")
+    })
+}
+
+fn run_ok(nodes: &Nodes, servers: &str, arguments: &[&str]) -> String {
+    let output = cli(nodes, servers, "60s", arguments);
+    assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
+    stdout(&output)
 }
 
 /// Creates `orders` with one partition on each of three nodes, so that no leader can move.
@@ -84,30 +48,23 @@ async fn create_orders(client: &Client) {
     client.admin().create_topic(topic).await.unwrap();
 }
 
-async fn publish_to_each_partition(client: &Client) {
-    let producer = client.producer("orders").topic_wait(Duration::from_secs(60)).build();
-    for partition in 0..3 {
-        producer.send_to_partition(partition, "hello").await.unwrap().await.unwrap();
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn cli_works_through_a_mapped_port() {
-    let (nodes, _) = Nodes::start_unreachable(1).await;
-    let (_ports, servers) = nodes.map_ports().await;
-    nodes.run_ok(&servers, &["topic", "create", "orders"]);
-    nodes.run_ok(&servers, &["produce", "orders"]);
-    assert_eq!(nodes.run_ok(&servers, &["consume", "orders"]), "hello\n");
+    let (nodes, _) = start_unreachable(1).await;
+    let (_ports, servers) = map_ports(&nodes).await;
+    run_ok(&nodes, &servers, &["topic", "create", "orders"]);
+    run_ok(&nodes, &servers, &["produce", "orders"]);
+    assert_eq!(run_ok(&nodes, &servers, &["consume", "orders"]), "hello\n");
     let in_group = ["consume", "orders", "--group", "billing", "-n", "1"];
-    assert_eq!(nodes.run_ok(&servers, &in_group), "hello\n");
-    assert!(nodes.run_ok(&servers, &["group", "list"]).contains("billing"));
-    nodes.run_ok(&servers, &["cluster", "health", "--wait"]);
+    assert_eq!(run_ok(&nodes, &servers, &in_group), "hello\n");
+    assert!(run_ok(&nodes, &servers, &["group", "list"]).contains("billing"));
+    run_ok(&nodes, &servers, &["cluster", "health", "--wait"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn call_that_times_out_reports_its_whole_timeout() {
-    let (nodes, _) = Nodes::start_unreachable(1).await;
-    let (ports, servers) = nodes.map_ports().await;
+    let (nodes, _) = start_unreachable(1).await;
+    let (ports, servers) = map_ports(&nodes).await;
     let unresponsive = TcpListener::bind("127.0.0.1:0").await.unwrap();
     // A call can also end with the error of a closed connection.
     until("the timeout in the error", || async {
@@ -123,14 +80,14 @@ async fn call_that_times_out_reports_its_whole_timeout() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_mapped_port_is_used_for_its_node_even_if_it_opens_late() {
-    let (nodes, _) = Nodes::start_unreachable(3).await;
-    let (ports, servers) = nodes.map_ports().await;
-    nodes.run_ok(&servers, &["cluster", "health", "--wait"]);
+    let (nodes, _) = start_unreachable(3).await;
+    let (ports, servers) = map_ports(&nodes).await;
+    run_ok(&nodes, &servers, &["cluster", "health", "--wait"]);
     ports[2].reset(Vec::new());
     let client = Client::connect(&servers).await.unwrap();
     create_orders(&client).await;
     ports[2].reset(vec![nodes.addresses()[2]]);
-    publish_to_each_partition(&client).await;
+    publish_to_each_partition(&client, "orders").await;
     let admin = client.admin();
     let members = admin.cluster_info().await.unwrap().nodes;
     let used: Vec<String> = members.iter().map(|node| admin.address_of(node)).collect();
@@ -139,32 +96,32 @@ async fn each_mapped_port_is_used_for_its_node_even_if_it_opens_late() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_work_through_one_node_and_note_that_once() {
-    let (nodes, dead) = Nodes::start_unreachable(3).await;
+    let (nodes, dead) = start_unreachable(3).await;
     let first = nodes.addresses()[0].to_string();
-    nodes.run_ok(&first, &["topic", "create", "orders", "-p", "3", "-r", "1"]);
+    run_ok(&nodes, &first, &["topic", "create", "orders", "-p", "3", "-r", "1"]);
     for partition in ["0", "1", "2"] {
-        nodes.run_ok(&first, &["produce", "orders", "-p", partition]);
+        run_ok(&nodes, &first, &["produce", "orders", "-p", partition]);
     }
     let all = "hello\n".repeat(3);
-    let consumed = nodes.cli(&first, "60s", &["consume", "orders"]);
+    let consumed = cli(&nodes, &first, "60s", &["consume", "orders"]);
     assert_eq!(stdout(&consumed), all);
     let notes = stderr(&consumed);
     assert_eq!(notes.matches("note: cannot connect directly").count(), 1, "{notes}");
     assert!(notes.contains(&dead) && notes.contains(&first), "{notes}");
-    let local = nodes.cli(&first, "60s", &["topic", "list"]);
+    let local = cli(&nodes, &first, "60s", &["topic", "list"]);
     assert_eq!(stderr(&local), "", "this command needs no other node");
 
     let in_group = ["consume", "orders", "-g", "billing", "-o", "start", "-n", "3"];
-    assert_eq!(nodes.run_ok(&first, &in_group), all);
-    assert!(nodes.run_ok(&first, &["group", "list"]).contains("billing"));
-    nodes.run_ok(&first, &["queue", "create", "jobs", "--topic", "orders"]);
-    assert_eq!(nodes.run_ok(&first, &["consume", "--queue", "jobs", "-n", "3"]), all);
-    nodes.run_ok(&first, &["cluster", "health", "--wait"]);
+    assert_eq!(run_ok(&nodes, &first, &in_group), all);
+    assert!(run_ok(&nodes, &first, &["group", "list"]).contains("billing"));
+    run_ok(&nodes, &first, &["queue", "create", "jobs", "--topic", "orders"]);
+    assert_eq!(run_ok(&nodes, &first, &["consume", "--queue", "jobs", "-n", "3"]), all);
+    run_ok(&nodes, &first, &["cluster", "health", "--wait"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_is_down_is_reported_as_unreachable_and_not_as_forwarded() {
-    let nodes = Nodes::start(3, |_| {}).await;
+    let nodes = Nodes::start(3, |_, _| {}).await;
     let first = nodes.addresses()[0].to_string();
     let client = Client::connect(&first).await.unwrap();
     create_orders(&client).await;
@@ -172,7 +129,8 @@ async fn node_that_is_down_is_reported_as_unreachable_and_not_as_forwarded() {
     let last = nodes.brokers[2].node().id();
     let lost = partitions.iter().find(|partition| partition.replicas == [last]).unwrap();
     soon("stopping", nodes.brokers[2].stop()).await;
-    let output = nodes.cli(&first, "3s", &["produce", "orders", "-p", &lost.partition.to_string()]);
+    let output =
+        cli(&nodes, &first, "3s", &["produce", "orders", "-p", &lost.partition.to_string()]);
     let message = stderr(&output);
     assert_eq!(output.status.code(), Some(5), "{message}");
     assert!(!message.contains("note:"), "{message}");
@@ -185,7 +143,7 @@ async fn node_that_is_down_is_reported_as_unreachable_and_not_as_forwarded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn load_balancer_is_not_mistaken_for_one_node() {
-    let nodes = Nodes::start(3, |_| {}).await;
+    let nodes = Nodes::start(3, |_, _| {}).await;
     let addresses = nodes.addresses();
     let direct = Client::connect(&addresses[0].to_string()).await.unwrap();
     create_orders(&direct).await;
@@ -197,7 +155,7 @@ async fn load_balancer_is_not_mistaken_for_one_node() {
     let connect = async || Client::connect(&balancer.address.to_string()).await.unwrap();
     for _ in 0..3 {
         // Publishing opens a second connection, which reaches another node.
-        publish_to_each_partition(&connect().await).await;
+        publish_to_each_partition(&connect().await, "orders").await;
         // So does reconnecting.
         let admin = connect().await.admin();
         balancer.reset(addresses.clone());
@@ -205,16 +163,16 @@ async fn load_balancer_is_not_mistaken_for_one_node() {
     }
     let client = connect().await;
     balancer.reset(Vec::new());
-    publish_to_each_partition(&client).await;
+    publish_to_each_partition(&client, "orders").await;
     assert_eq!(direct.admin().get_complete_topic("orders").await.unwrap().records(), Some(12));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_cluster_at_the_advertised_address_is_never_used() {
-    let other = Nodes::start(1, |_| {}).await;
+    let other = Nodes::start(1, |_, _| {}).await;
     let taken = other.addresses()[0].to_string();
-    let nodes = Nodes::start(1, |config| config.listen.advertise = Some(taken.clone())).await;
-    let (ports, servers) = nodes.map_ports().await;
+    let nodes = Nodes::start(1, |_, config| config.listen.advertise = Some(taken.clone())).await;
+    let (ports, servers) = map_ports(&nodes).await;
     let client = Client::builder().servers(servers).request_timeout(Duration::from_secs(1));
     let admin = client.connect().await.unwrap().admin();
     ports[0].reset(Vec::new());
@@ -233,17 +191,17 @@ async fn certificate_must_match_the_address_in_use() {
     // The node advertises 127.0.0.1, which this certificate does not cover.
     let issued =
         ca.issue(dir.path(), "broker", &[SanType::DnsName("localhost".try_into().unwrap())]);
-    let nodes = Nodes::start(1, |config| {
+    let nodes = Nodes::start(1, |_, config| {
         config.tls.cert_file = Some(issued.certificate.clone());
         config.tls.key_file = Some(issued.key.clone());
     })
     .await;
-    let (ports, by_ip) = nodes.map_ports().await;
+    let (ports, by_ip) = map_ports(&nodes).await;
     let by_name = format!("localhost:{}", ports[0].address.port());
     let builder = |servers: &str| Client::builder().servers(servers).tls_ca_file(&ca.file);
     let client = builder(&by_name).connect().await.unwrap();
     create_orders(&client).await;
-    publish_to_each_partition(&client).await;
+    publish_to_each_partition(&client, "orders").await;
 
     let brief = Duration::from_secs(1);
     builder(&by_ip).connect_timeout(brief).connect().await.unwrap_err();

@@ -80,7 +80,7 @@ fn range_includes_its_start_and_excludes_its_end() {
 fn several_topics_are_read_in_turn_or_together() {
     let cluster = with_orders();
     cluster.run_ok(&["topic", "create", "refunds"]);
-    assert!(cluster.produce(&["produce", "refunds"], b"a\nb\n").status.success());
+    cluster.publish("refunds", "a\nb\n");
     assert_eq!(run(&cluster, "refunds,orders refunds -f %o"), "010123");
     assert_eq!(run(&cluster, "refunds orders -f %o -n 3"), "010");
     assert!(run(&cluster, "refunds orders -o table").starts_with("TOPIC    PARTITION"));

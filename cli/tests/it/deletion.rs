@@ -189,7 +189,7 @@ fn dry_runs_change_nothing_even_with_yes() {
     let cluster = Cluster::start();
     cluster.run_ok(&["topic", "create", "orders"]);
     cluster.run_ok(&["queue", "create", "q", "--topic", "orders"]);
-    assert!(cluster.produce(&["produce", "orders"], b"a\nb\n").status.success());
+    cluster.publish("orders", "a\nb\n");
     assert!(
         cluster
             .produce(&["produce", "orders", "--delay", "1h", "--id", "s"], b"c\n")

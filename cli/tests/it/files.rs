@@ -46,7 +46,7 @@ fn apply_makes_the_cluster_match_the_file_and_is_idempotent() {
     cluster.run_ok(&["topic", "alter", "orders", "-c", "retention.ms=1000"]);
     cluster.run_ok(&["topic", "create", "bills-old"]);
     cluster.run_ok(&["topic", "create", "others"]);
-    assert!(cluster.produce(&["produce", "bills-old"], b"one\ntwo\n").status.success());
+    cluster.publish("bills-old", "one\ntwo\n");
     cluster.run_ok(&["user", "may", "billing", "publish", "topic", "orders"]);
     fs::write(&file, SHOP.replace("partitions: 3", "partitions: 4")).unwrap();
     let plan = cluster.cli(&["apply", "--plan", path]);

@@ -60,7 +60,7 @@ fn queue_without_workers_needs_attention_in_a_healthy_cluster() {
     let cluster = Cluster::start();
     cluster.run_ok(&["topic", "create", "orders"]);
     cluster.run_ok(&["queue", "create", "jobs", "--topic", "orders"]);
-    assert!(cluster.produce(&["produce", "orders"], b"a\nb\n").status.success());
+    cluster.publish("orders", "a\nb\n");
     let expected = "healthy\nneeds attention\n\
         - queue 'jobs' has no workers for 2 ready events (broker-cli queue describe jobs)\n";
     let health = || cluster.run_ok(&["cluster", "health"]);

@@ -149,7 +149,7 @@ fn excluded_and_internal_topics_are_left_to_this_cluster() {
     let mirror = target.json(&words("mirror describe old -o json"));
     assert_eq!(mirror["topics"].as_array().unwrap().len(), 1, "{mirror}");
     assert!(mirror["problems"].to_string().contains("__amazon_msk_canary"), "{mirror}");
-    assert!(target.produce(&["produce", "shop.test"], b"a\n").status.success());
+    target.publish("shop.test", "a\n");
     assert!(target.run_ok(&["export"]).contains("- '!shop.test*'\n"));
     assert_exits(&target, "mirror alter old --topics shop.orders --topics __amazon*", 0);
     wait_for(&target, "mirror describe old", |it| it["topics"][1].is_object());

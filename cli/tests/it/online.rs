@@ -175,7 +175,7 @@ fn balanced_cluster_has_no_moves_and_its_last_node_cannot_be_removed() {
 fn group_resumes_shows_lag_and_can_be_reset_and_deleted() {
     let cluster = Cluster::start();
     cluster.run_ok(&["topic", "create", "orders"]);
-    assert!(cluster.produce(&["produce", "orders"], b"a\nb\nc\n").status.success());
+    cluster.publish("orders", "a\nb\nc\n");
     assert_eq!(cluster.run_ok(&["consume", "orders", "-g", "billing", "-n", "2"]), "a\nb\n");
     let lag = cluster.json(&["group", "lag", "billing", "-o", "json"]);
     assert_eq!((&lag["lag"], &lag["partitions"][0]["committed_offset"]), (&1.into(), &2.into()));

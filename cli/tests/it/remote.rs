@@ -33,7 +33,7 @@ fn remote_events_are_shown_and_counted_before_they_are_deleted() {
     for (key, value) in tiered::remote_only() {
         cluster.run_ok(&["topic", "alter", "orders", "-c", &format!("{key}={value}")]);
     }
-    let publish = || assert!(cluster.produce(&["produce", "orders"], b"a\nb\n").status.success());
+    let publish = || cluster.publish("orders", "a\nb\n");
     let described =
         || cluster.json(&["topic", "describe", "orders", "-o", "json"])["partitions"][0].clone();
     let status = || cluster.json(&["remote", "status", "-o", "json"])["partitions"][0].clone();

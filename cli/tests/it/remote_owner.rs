@@ -40,11 +40,6 @@ fn wait_for(cluster: &Cluster, command: &str, condition: impl Fn(&Value) -> bool
     cluster.runtime.block_on(until(command.as_str(), holds));
 }
 
-fn publish(cluster: &Cluster, lines: &str) {
-    let output = cluster.produce(&["produce", "orders"], lines.as_bytes());
-    assert!(output.status.success(), "{}", stderr(&output));
-}
-
 fn wait_for_local_start(cluster: &Cluster, offset: u64) {
     wait_for(cluster, "remote status", |it| it["partitions"][0]["local_start_offset"] == offset);
 }
@@ -74,7 +69,7 @@ fn production_survives_a_copy_that_starts_first_and_takes_the_store_back() {
     };
     let production = start("production");
     production.run_ok(&words(&format!("topic create orders -p 1 {REMOTE_ONLY}")));
-    publish(&production, "a\nb\n");
+    production.publish("orders", "a\nb\n");
     wait_for_local_start(&production, 2);
     production.runtime.block_on(production.broker.stop());
     drop(production);
@@ -82,13 +77,13 @@ fn production_survives_a_copy_that_starts_first_and_takes_the_store_back() {
 
     // The copy looks like a restart. It replaces production's manifest, and drops its object.
     let copy = start("copy");
-    publish(&copy, "x\ny\nz\n");
+    copy.publish("orders", "x\ny\nz\n");
     wait_for_local_start(&copy, 5);
     copy.run_ok(&words("topic trim orders -p 0 --to 2 --yes"));
 
     let production = start("production");
     wait_until_disowned(&production);
-    publish(&production, "c\n");
+    production.publish("orders", "c\n");
     wait_for(&production, "remote status", |it| {
         it["partitions"][0]["error"].as_str().is_some_and(|error| error.contains("take-over"))
     });
@@ -108,7 +103,7 @@ fn production_survives_a_copy_that_starts_first_and_takes_the_store_back() {
     assert_reads(&production, "a\nb\nc\n");
 
     wait_until_disowned(&copy);
-    publish(&copy, "w\n");
+    copy.publish("orders", "w\n");
     wait_for(&copy, "remote status", |it| it["partitions"][0]["error"].is_string());
     assert_reads(&copy, "x\ny\nz\nw\n");
     let newest = store.keys().into_iter().rfind(|key| key.ends_with(".manifest")).unwrap();
@@ -121,7 +116,7 @@ fn tiering_stays_on_while_a_mirrored_topic_has_events_only_in_the_store() {
     const OFF: &str = "topic alter orders -cremote.storage.enable=false -cremote.log.delete.on.disable=true --yes";
     let source = Cluster::start_with(|config| config.kafka.listen = Some("127.0.0.1:0".into()));
     source.run_ok(&words("topic create orders -p 1"));
-    publish(&source, "a\nb\n");
+    source.publish("orders", "a\nb\n");
     let store = MemoryStore::new();
     let standby = Cluster::start_with(|config| {
         tiered::with_store(&store)(config);

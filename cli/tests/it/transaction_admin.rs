@@ -79,7 +79,7 @@ fn abort_needs_confirmation_and_releases_readers() {
     let (cluster, client) = start();
     let _entered = cluster.runtime.enter();
     let transaction = cluster.runtime.block_on(open(&client, "billing"));
-    assert!(cluster.produce(&["produce", "orders"], b"later\n").status.success());
+    cluster.publish("orders", "later\n");
     let unconfirmed = cluster.cli(&["transaction", "abort", "billing"]);
     assert_eq!(unconfirmed.status.code(), Some(2), "{}", stderr(&unconfirmed));
     assert_eq!(listed(&cluster, &["--state", "ongoing"]), ["billing"]);

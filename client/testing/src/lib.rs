@@ -35,6 +35,8 @@
 
 mod cluster;
 mod conditions;
+#[doc(hidden)]
+pub mod direct;
 mod disk;
 mod env;
 mod faults;

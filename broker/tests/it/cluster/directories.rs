@@ -128,12 +128,7 @@ async fn directory_of_another_cluster_exits_with_2_and_names_both_clusters() {
 }
 
 async fn publish(client: &Client, numbers: std::ops::Range<u32>) {
-    let producer = client.producer("orders").build();
-    for number in numbers {
-        let ticket =
-            soon("room in the producer's buffer", producer.send(("key", number.to_string()))).await;
-        soon("an acknowledgement", ticket.unwrap()).await.unwrap();
-    }
+    publish_in_turn(client, "orders", numbers.map(|it| ("key", it.to_string()))).await;
 }
 
 /// Returns the length of a segment without its trailing zeroes.

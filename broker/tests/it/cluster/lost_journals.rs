@@ -16,11 +16,7 @@ const APPENDS: [&str; 2] = ["appends-a.journal", "appends-b.journal"];
 const HARD_STATES: [&str; 2] = ["hard-state-a.journal", "hard-state-b.journal"];
 
 async fn publish(client: &Client) {
-    let producer = client.producer(TOPIC).build();
-    for number in 0..EVENTS {
-        let ticket = soon("room in the buffer", producer.send(("key", number.to_string()))).await;
-        soon("an acknowledgement", ticket.unwrap()).await.unwrap();
-    }
+    publish_in_turn(client, TOPIC, (0..EVENTS).map(|it| ("key", it.to_string()))).await;
 }
 
 async fn create_and_publish(client: &Client) {

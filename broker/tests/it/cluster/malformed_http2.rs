@@ -180,18 +180,11 @@ async fn one_node() -> (Process, TempDir, SocketAddr, Client) {
     (node, dir, internal.parse().unwrap(), client)
 }
 
-async fn publish(client: &Client, value: &str) {
-    let producer = client.producer(TOPIC).build();
-    let ticket =
-        soon("room in the producer's buffer", producer.send(value.to_owned())).await.unwrap();
-    soon("an acknowledgement", ticket).await.unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn malformed_bytes_affect_only_their_connection() {
     let (node, _dir, internal, client) = one_node().await;
-    publish(&client, "before").await;
+    publish_in_turn(&client, TOPIC, ["before"]).await;
     let mut cases = vec![b"GET / HTTP/1.1\r\n\r\n".to_vec(), vec![0x16, 3, 1, 0, 0]];
     cases.extend(malformed_frames().into_iter().map(|frames| [PREFACE, &frames].concat()));
     for path in PATHS {
@@ -220,7 +213,7 @@ async fn malformed_bytes_affect_only_their_connection() {
         }
     }
     soon("the last connections", in_flight.join_all()).await;
-    publish(&client, "after").await;
+    publish_in_turn(&client, TOPIC, ["after"]).await;
     let values = read_all(&client, TOPIC).await;
     let values: Vec<&str> = values[0].iter().map(|(_, _, value)| &**value).collect();
     assert_eq!(values, ["before", "after"]);
@@ -237,7 +230,7 @@ async fn ten_thousand_idle_connections_use_bounded_memory_and_block_no_client() 
     // Use fewer connections if the file descriptor limit is low.
     let connections = maximum.map_or(IDLE_CONNECTIONS, |max| (max / 2).min(IDLE_CONNECTIONS));
     let (node, _dir, _, client) = one_node().await;
-    publish(&client, "before").await;
+    publish_in_turn(&client, TOPIC, ["before"]).await;
     let before = node.resident_kib();
     let greeting = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
     let mut idle = Vec::new();
@@ -254,12 +247,12 @@ async fn ten_thousand_idle_connections_use_bounded_memory_and_block_no_client() 
         assert_eq!(response[3], SETTINGS);
     }
     for _ in 0..20 {
-        publish(&client, "beside them").await;
+        publish_in_turn(&client, TOPIC, ["beside them"]).await;
     }
     let each = node.resident_kib().saturating_sub(before) / connections;
     println!("{connections} idle connections take {each} KiB each");
     assert!(each < 64, "{each} KiB each");
     drop(idle);
-    publish(&client, "after").await;
+    publish_in_turn(&client, TOPIC, ["after"]).await;
     assert!(!node.log_output().contains("panicked"), "{}", node.log_output());
 }

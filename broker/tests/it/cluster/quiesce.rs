@@ -22,12 +22,7 @@ async fn until_all_quiesced(nodes: &[Process]) {
 }
 
 async fn publish(client: &Client, events: u32) {
-    let producer = client.producer(TOPIC).build();
-    for number in 0..events {
-        let ticket = producer.send((format!("key-{number}"), "event")).await.unwrap();
-        soon("an acknowledgement", ticket).await.unwrap();
-    }
-    producer.close().await.unwrap();
+    publish_in_turn(client, TOPIC, (0..events).map(|it| (format!("key-{it}"), "event"))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,24 +2,13 @@
 
 use std::time::Duration;
 
-use highwater_client::{Client, NewTopic};
+use highwater_client::NewTopic;
 use highwater_proto::v1;
 
 use super::processes::*;
 use crate::harness::*;
 
 const TOPIC: &str = "orders";
-
-async fn publish(client: &Client, events: usize) -> i64 {
-    let producer = client.producer(TOPIC).build();
-    let mut end = 0;
-    for _ in 0..events {
-        let ticket = producer.send(("key", "event")).await.unwrap();
-        end = soon("an acknowledgement", ticket).await.unwrap().offset + 1;
-    }
-    producer.close().await.unwrap();
-    end
-}
 
 fn fetch(at: v1::position::At) -> v1::FetchRequest {
     v1::FetchRequest { topic: TOPIC.into(), position: position(at), ..Default::default() }
@@ -30,7 +19,7 @@ async fn paused_leader_reports_no_stale_end_offset_or_false_out_of_range() {
     let cluster = Processes::start(&["--set=raft.tick_ms=30"]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();
-    publish(&client, 5).await;
+    publish_in_turn(&client, TOPIC, [("key", "event"); 5]).await;
     for _ in 0..2 {
         let old = cluster.leader(&client, TOPIC, 0).await;
         let address = cluster.nodes[old].client_address.parse().unwrap();
@@ -38,7 +27,7 @@ async fn paused_leader_reports_no_stale_end_offset_or_false_out_of_range() {
         let clients = Clients::connect(address);
         clients.fetch(TOPIC, 0, start()).await.unwrap();
         cluster.nodes[old].pause();
-        let end = publish(&client, 20).await;
+        let end = publish_in_turn(&client, TOPIC, [("key", "event"); 20]).await;
         let fetches = (0..8).flat_map(|_| {
             let at_end = fetch(v1::position::At::End(v1::position::End {}));
             [at_end, fetch(v1::position::At::Offset(end))]

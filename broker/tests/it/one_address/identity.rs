@@ -10,6 +10,7 @@ use highwater_client::{
 use highwater_proto::admin_socket::TARGET_NODE_KEY;
 use highwater_proto::responder::{EXPECTED_CLUSTER_HEADER, FORWARDER_HEADER};
 use highwater_proto::v1;
+use highwater_testing::direct::{Nodes, publish_to_each_partition};
 use highwater_testing::{free_address, soon, until};
 use rcgen::SanType;
 use tonic::client::Grpc;
@@ -17,7 +18,6 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use tonic_prost::ProstCodec;
 
-use super::{Nodes, publish_to_each_partition};
 use crate::access::PASSWORD;
 use crate::certs::{self, TestCa};
 use crate::harness::Clients;
@@ -45,7 +45,7 @@ impl Secured {
         let name = SanType::DnsName("localhost".try_into().unwrap());
         let server = ca.issue(dir.path(), "server", &[name]);
         let plain: Vec<String> = (0..3).map(|_| free_address()).collect();
-        let nodes = Nodes::start(|index, config| {
+        let nodes = Nodes::start(3, |index, config| {
             let id = index as u64 + 1;
             let own = ca.issue(dir.path(), &format!("node-{id}"), &certs::node(id));
             config.internal_tls.cert_file = Some(own.certificate);

@@ -7,10 +7,10 @@ use futures::StreamExt;
 use futures::future::join_all;
 use highwater_client::queue::NewQueue;
 use highwater_client::{Client, Start};
+use highwater_testing::direct::{Nodes, publish_to_each_partition};
 use highwater_testing::soon;
 
 use super::proxies::{self, Mode};
-use super::{Nodes, publish_to_each_partition};
 
 /// Publishes to every node, and reads the events back in a group and from a queue.
 async fn use_every_node(servers: &str, nodes: &Nodes, topic: &str) {
@@ -34,7 +34,7 @@ async fn use_every_node(servers: &str, nodes: &Nodes, topic: &str) {
 async fn nodes_that_all_advertise_a_load_balancer_are_usable() {
     let balancer = proxies::start(Mode::Silent).await;
     let nodes =
-        Nodes::start(|_, config| config.listen.advertise = Some(balancer.address.to_string()))
+        Nodes::start(3, |_, config| config.listen.advertise = Some(balancer.address.to_string()))
             .await;
     for topic in ["by-connection", "by-call"] {
         nodes.create_topic(topic).await;
@@ -47,12 +47,13 @@ async fn nodes_that_all_advertise_a_load_balancer_are_usable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn advertised_addresses_may_lead_to_another_node_or_cluster() {
-    let other = Nodes::start_some(1, |_, _| {}).await;
+    let other = Nodes::start(1, |_, _| {}).await;
     let to_first = proxies::start(Mode::Silent).await;
     let advertised =
         [None, Some(to_first.address.to_string()), Some(other.addresses()[0].to_string())];
     let nodes =
-        Nodes::start(|index, config| config.listen.advertise.clone_from(&advertised[index])).await;
+        Nodes::start(3, |index, config| config.listen.advertise.clone_from(&advertised[index]))
+            .await;
     to_first.reset(Mode::Connections(vec![nodes.addresses()[0]]));
     nodes.create_topic("orders").await;
     use_every_node(&nodes.addresses()[0].to_string(), &nodes, "orders").await;
@@ -66,7 +67,7 @@ async fn advertised_addresses_may_lead_to_another_node_or_cluster() {
 async fn events_keep_their_order_from_one_entry_to_the_next_and_back_to_a_direct_route() {
     static NOTES: AtomicUsize = AtomicUsize::new(0);
     let advertised = join_all((0..3).map(|_| proxies::start(Mode::Silent))).await;
-    let nodes = Nodes::start(|index, config| {
+    let nodes = Nodes::start(3, |index, config| {
         config.listen.advertise = Some(advertised[index].address.to_string());
     })
     .await;

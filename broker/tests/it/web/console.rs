@@ -47,8 +47,7 @@ fn text(page: &str) -> String {
 }
 
 async fn publish(client: &Client, topic: &str, record: Record) {
-    let producer = client.producer(topic).build();
-    soon("publishing", producer.send(record)).await.unwrap().await.unwrap();
+    publish_in_turn(client, topic, [record]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

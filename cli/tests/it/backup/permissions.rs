@@ -14,7 +14,7 @@ fn backup_warns_or_fails_without_permissions_except_on_the_admin_socket() {
         output
     };
     cluster.run_ok(&["topic", "create", "orders"]);
-    assert!(cluster.produce(&["produce", "orders"], b"a\nb\n").status.success());
+    cluster.publish("orders", "a\nb\n");
     cluster.run_ok(&["consume", "orders", "-g", "billing", "-o", "start", "-n", "1"]);
     for (user, permission) in [
         ("ada", "admin cluster"),

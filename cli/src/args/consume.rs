@@ -57,13 +57,12 @@ pub(crate) struct Consume {
     /// Print only this many of each topic's newest events, across its partitions.
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["offset", "until", "from_beginning", "filter", "follow", "group", "queue"], value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) last: Option<u32>,
-    /// Output format (table, json or yaml), or a start position as for --offset. Repeat it to set
-    /// both.
+    /// Output format: table, json or yaml. It also accepts a position, as --offset does.
     #[arg(
         short = 'o',
         long = "output",
-        visible_alias = "position",
-        value_name = "POSITION|FORMAT",
+        alias = "position",
+        value_name = "FORMAT",
         allow_hyphen_values = true
     )]
     pub(crate) position_or_format: Vec<PositionOrFormat>,

@@ -74,13 +74,13 @@ impl Cluster {
         serde_json::from_str(&self.run_ok(arguments)).expect("JSON")
     }
 
-    /// Runs a command with `lines` as its standard input.
     #[track_caller]
     pub(crate) fn publish(&self, topic: &str, lines: &str) {
         let output = self.produce(&["produce", topic], lines.as_bytes());
         assert!(output.status.success(), "{output:?}");
     }
 
+    /// Runs a command with `lines` as its standard input.
     pub(crate) fn produce(&self, arguments: &[&str], lines: &[u8]) -> Output {
         produce(self.dir.path(), &self.with_server(arguments), lines)
     }

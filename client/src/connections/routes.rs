@@ -1,4 +1,4 @@
-//! Chooses the address at which to reach each node (ADR 38, ADR 113).
+//! Chooses the address at which to reach each node (ADR 38).
 //!
 //! A node's advertised address is often wrong for a client, as behind `docker run -p 17420:7420`, a
 //! tunnel or a load balancer. In order of preference, a node is reached at:

@@ -1,4 +1,4 @@
-//! Computes the times of a recurring schedule (ADR 87).
+//! Computes the times of a recurring schedule (ADR 50).
 //!
 //! `croner` matches local times. This module maps them to instants, with the time zone data that is
 //! compiled in, so that no result depends on the machine.

@@ -1,4 +1,4 @@
-//! Pauses and resumes the commits of this node's coordinators for a backup (ADR 59).
+//! Pauses and resumes the commits of this node's coordinators for a backup (ADR 25).
 
 use std::time::Duration;
 

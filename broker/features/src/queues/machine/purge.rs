@@ -1,4 +1,4 @@
-//! Finishes a queue's backlog without delivering it (ADR 80).
+//! Finishes a queue's backlog without delivering it (ADR 51).
 
 use super::queue::Queue;
 use crate::error::BrokerError;

@@ -1,4 +1,4 @@
-//! Moves a recurring schedule from one occurrence to the next (ADR 87).
+//! Moves a recurring schedule from one occurrence to the next (ADR 50).
 //!
 //! It is an ordinary schedule whose completion stores it again with its next time. One record thus
 //! ends an occurrence and creates the next, and no crash can separate the two.

@@ -1,4 +1,4 @@
-//! Pauses of a coordinator's commits, during which a backup takes its cut (ADR 59).
+//! Pauses of a coordinator's commits, during which a backup takes its cut (ADR 25).
 //!
 //! Pauses are not stored. The backup detects a lost one by the count of commits.
 

@@ -1,4 +1,4 @@
-//! What a backup needs for a cut in which transactions are whole (ADR 59).
+//! What a backup needs for a cut in which transactions are whole (ADR 25).
 
 mod capacity;
 mod visibility;

@@ -1,4 +1,4 @@
-//! Decides what a run contains, while clients keep working (ADR 59).
+//! Decides what a run contains, while clients keep working (ADR 25).
 //!
 //! A client stores its results before it marks an input as done. So progress is read before
 //! everything that can result from it: queues, then committed offsets, then schedules, then the ends

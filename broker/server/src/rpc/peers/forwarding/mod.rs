@@ -1,4 +1,4 @@
-//! Forwards the calls of clients and of the admin socket to the node that they name (ADR 113).
+//! Forwards the calls of clients and of the admin socket to the node that they name (ADR 38).
 //!
 //! A call names its target in [`TARGET_NODE_KEY`]. It crosses the internal port as an opaque HTTP/2
 //! stream, so every method works and flow control is end to end. The target never forwards it

@@ -25,7 +25,7 @@ impl Nodes {
     /// Starts `count` nodes, and waits until they are ready. `change` receives each one's index.
     pub async fn start(count: usize, mut change: impl FnMut(usize, &mut Config)) -> Self {
         highwater_broker::open_files::raise_limit();
-        let dir = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().expect("cannot create a temporary directory");
         let seeds: Vec<String> = (0..count).map(|_| free_address()).collect();
         let mut brokers = Vec::new();
         for (index, seed) in seeds.iter().enumerate() {
@@ -36,7 +36,7 @@ impl Nodes {
             config.transactions.partitions = 3;
             config.schedules.partitions = 3;
             change(index, &mut config);
-            brokers.push(Broker::start(config).await.unwrap());
+            brokers.push(Broker::start(config).await.expect("cannot start a broker"));
         }
         soon("readiness", join_all(brokers.iter().map(Broker::wait_ready))).await;
         Self { brokers, dir }
@@ -50,18 +50,19 @@ impl Nodes {
     /// Connects to the first node's admin socket.
     pub async fn local(&self) -> Client {
         let socket = self.dir.path().join("0/admin.sock");
-        Client::connect(&format!("unix:{}", socket.display())).await.unwrap()
+        Client::connect(&format!("unix:{}", socket.display())).await.expect("cannot connect")
     }
 
     /// Creates a topic with one partition on each node, so that no leader can move. Placement is
     /// that even only before there are internal topics. Returns each node's partition, by index.
     pub async fn create_topic(&self, name: &str) -> Vec<u32> {
         let admin = self.local().await.admin();
-        admin.create_topic(NewTopic::new(name).partitions(3).replication_factor(1)).await.unwrap();
-        let partitions = admin.get_topic(name).await.unwrap().partitions;
+        let topic = NewTopic::new(name).partitions(3).replication_factor(1);
+        admin.create_topic(topic).await.expect("cannot create the topic");
+        let partitions = admin.get_topic(name).await.expect("cannot describe the topic").partitions;
         let partition_of = |broker: &Broker| {
             let own = partitions.iter().find(|it| it.replicas == [broker.node().id()]);
-            own.unwrap().partition
+            own.expect("each node has a partition").partition
         };
         self.brokers.iter().map(partition_of).collect()
     }
@@ -77,6 +78,7 @@ impl Drop for Nodes {
 pub async fn publish_to_each_partition(client: &Client, topic: &str) {
     let producer = client.producer(topic).topic_wait(Duration::from_secs(60)).build();
     for partition in 0..3 {
-        producer.send_to_partition(partition, "hello").await.unwrap().await.unwrap();
+        let sent = async { producer.send_to_partition(partition, "hello").await?.await };
+        sent.await.expect("cannot publish");
     }
 }

@@ -277,7 +277,7 @@ fn copies_supply_each_others_damaged_events() {
     nodes.run_ok("cluster health --wait");
     let line = "cluster lost-events orders -p0 --offset 0";
     let printed = nodes.run(line);
-    assert!(printed.status.success(), "{printed:?}");
+    assert!(stderr(&printed).contains("may be missing"), "damage may hide a copy's end");
     assert_eq!(printed_values(&printed), ["first", "second", "third", "fourth"]);
 
     nodes.damage_in(1, "set-aside/1-1", "second");

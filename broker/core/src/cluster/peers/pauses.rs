@@ -8,25 +8,27 @@ use std::time::Duration;
 use crate::cluster::NodeId;
 use crate::findings::{Finding, Kind, Step};
 
-const WINDOW: Duration = Duration::from_secs(15);
+/// The window is counted in ticks, so that a long pause does not push the previous one out of it.
+const WINDOW_TICKS: usize = 60;
 /// A node is starved from this much delay within the window, until it has half as much.
-const STARVED_FROM: Duration = Duration::from_millis(4_500);
+const STARVED_FROM: Duration = Duration::from_secs(5);
 /// A longer delay counts as this much: one pause, such as a live migration's, predicts no other.
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// How late a periodic timer has recently been.
 #[derive(Debug, Default)]
 pub(super) struct Pauses {
-    /// The monotonic time and the delay of each tick in the window.
-    ticks: VecDeque<(Duration, Duration)>,
+    delays: VecDeque<Duration>,
     is_starved: bool,
 }
 
 impl Pauses {
-    pub(super) fn record_tick(&mut self, now: Duration, delay: Duration) {
-        self.ticks.push_back((now, delay.min(DELAY_MAX)));
-        self.ticks.retain(|(at, _)| now < *at + WINDOW);
-        let total: Duration = self.ticks.iter().map(|(_, delay)| *delay).sum();
+    pub(super) fn record_tick(&mut self, delay: Duration) {
+        if self.delays.len() == WINDOW_TICKS {
+            self.delays.pop_front();
+        }
+        self.delays.push_back(delay.min(DELAY_MAX));
+        let total: Duration = self.delays.iter().sum();
         self.is_starved = total >= if self.is_starved { STARVED_FROM / 2 } else { STARVED_FROM };
     }
 
@@ -44,13 +46,12 @@ impl Pauses {
 mod tests {
     use super::*;
 
-    /// Returns the verdict after each tick of a timer of 250 ms, whose delays repeat `cycle_ms`.
+    /// Returns the successive verdicts on a timer whose delays repeat `cycle_ms`.
     fn verdicts(cycle_ms: &[u64]) -> Vec<bool> {
-        let (mut pauses, mut now) = (Pauses::default(), Duration::ZERO);
+        let mut pauses = Pauses::default();
         let delays = cycle_ms.iter().cycle().take(400).chain(&[0; 60]);
         let mut verdicts = Vec::from_iter(delays.map(|delay_ms| {
-            now += Duration::from_millis(250 + delay_ms);
-            pauses.record_tick(now, Duration::from_millis(*delay_ms));
+            pauses.record_tick(Duration::from_millis(*delay_ms));
             pauses.finding(1).is_some()
         }));
         verdicts.dedup();
@@ -60,7 +61,7 @@ mod tests {
     #[test]
     fn repeated_pauses_are_reported_without_flapping_but_a_single_one_is_not() {
         let every = |ticks: usize, delay_ms| [vec![0; ticks], vec![delay_ms]].concat();
-        for cycle in [vec![170], vec![750], every(13, 1_850), every(27, 4_850)] {
+        for cycle in [vec![170], vec![750], every(13, 1_850), every(27, 4_850), every(24, 12_000)] {
             assert_eq!(verdicts(&cycle), [false, true, false], "{cycle:?}");
         }
         for cycle in [vec![80], every(100, 60_000)] {

@@ -213,7 +213,7 @@ impl Node {
             let (statuses, now) = (self.node_statuses(), self.inner.deps.clock.monotonic());
             let policy = &self.inner.balance_policy;
             self.inner.statuses.stability.lock().observe(&self.metadata(), &statuses, policy, now);
-            pauses.record_tick(now, delay);
+            pauses.record_tick(delay);
             let findings = self.inner.deps.metrics.findings();
             findings.set(Kind::NodeStarved, pauses.finding(self.id()));
             findings.advance(now);

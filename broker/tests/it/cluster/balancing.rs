@@ -206,6 +206,19 @@ async fn dead_node_is_replaced_and_gets_replicas_when_it_returns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_topic_avoids_a_node_that_is_shutting_down() {
+    let nodes = start_without_racks(4).await;
+    nodes.broker(3).node().announce_stop();
+    let numbers = std::cell::Cell::new(0);
+    until("a topic without node 4", || async {
+        let topic = format!("topic-{}", numbers.replace(numbers.get() + 1));
+        nodes.clients(0).create_topic(&topic, PARTITIONS).await;
+        !placement(&nodes, &topic).concat().contains(&4)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn dead_node_is_not_replaced_while_balancing_is_off_or_during_its_maintenance() {
     let mut nodes = start_without_racks(4).await;
     let before = placement(&nodes, "orders");

@@ -313,6 +313,7 @@ impl NodeStatuses {
                 rack: node.rack.clone(),
                 down_for: self.down_for(node.id),
                 is_leaving: node.is_draining,
+                is_stopping: status.is_some_and(|it| it.is_stopping),
                 is_in_maintenance: metadata.balance.maintenance_until_ms(node.id, now_ms).is_some(),
                 is_impaired: status.is_some_and(|it| it.is_disk_full || it.is_disk_stalled),
                 is_unmeasured: status.is_none() && is_reporting,

@@ -40,7 +40,8 @@ impl Layout {
             let cannot_store =
                 unfit >= Some(Unfit::Crashing) || !node.has_space(*bytes, Purpose::Request);
             // Of the nodes that are down, the one that was seen last is the likeliest to return.
-            let is_unusable = (!node.has_files(), cannot_store, node.facts.down_for);
+            let is_unusable =
+                (!node.has_files(), cannot_store, node.facts.down_for, node.facts.is_stopping);
             let in_rack = self.in_rack_of(partition, index, leaving);
             let is_tight = !node.has_space(*bytes, Purpose::Replacement);
             // Empty partitions would all go to the emptiest disk, and fill it together.

@@ -24,6 +24,8 @@ pub(crate) struct NodeFacts {
     pub(crate) down_for: Option<Duration>,
     /// Whether it is being removed.
     pub(crate) is_leaving: bool,
+    /// Whether it has announced its shutdown. It seems to be up for a while after it has exited.
+    pub(crate) is_stopping: bool,
     pub(crate) is_in_maintenance: bool,
     /// Whether its disk is full or stalled.
     pub(crate) is_impaired: bool,

@@ -98,7 +98,7 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
                 replicas => format!("node {node} still has {}", output::count(replicas, "replica")),
             };
             return Err(Failure::new(Exit::TimedOut, message).hint(
-                "the removal continues in the background; 'broker-cli cluster health' shows its progress",
+                "the removal stays in effect; 'broker-cli cluster health' shows its progress, or what blocks it",
             ));
         }
         if let Some(spinner) = &spinner {

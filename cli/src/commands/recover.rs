@@ -376,7 +376,7 @@ fn show(session: &Session, copies: CopiesView) -> Result<(), Failure> {
         text.extend(notes(copies).iter().map(|note| format!("{}\n", escape::line(note))));
         if !copies.silent_nodes.is_empty() {
             let unresponsive = list(&copies.silent_nodes);
-            text += &format!("unreachable nodes whose copy may have more data: {unresponsive}\n");
+            text += &format!("unavailable nodes whose copy may have more data: {unresponsive}\n");
         }
         text
     })

@@ -4,7 +4,7 @@
 mod compare;
 mod merge;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 
@@ -12,6 +12,7 @@ use futures::{StreamExt, stream};
 use highwater_client::{Admin, SetAsideCopy, escape, reason};
 use serde::Serialize;
 
+use self::merge::{MergedCopies, Source};
 use super::Session;
 use super::nodes::not_a_member;
 use crate::args::LostEvents;
@@ -76,7 +77,7 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     let readable = copies.iter_mut().filter(|copy| must_compare && copy.error.is_none());
     let compare = async |copy: &mut SetAsideCopy| match compare::lost_offset(&admin, copy).await {
         Ok(lost_offset) => copy.lost_offset = lost_offset,
-        Err(error) => copy.error = Some(error.to_string()),
+        Err(why) => copy.error = Some(why),
     };
     stream::iter(readable).for_each_concurrent(CONCURRENT_COMPARISONS_MAX, compare).await;
     let mut node_errors = listed.node_errors;
@@ -118,7 +119,7 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     }
     copies.retain(|copy| copy.error.is_none() || !is_required(&copy));
     match choose(&copies, args.offset) {
-        Ok((chosen, ranges)) => print_events(&admin, &chosen, &ranges).await.and(search),
+        Ok(sources) => print_events(&admin, &sources).await.and(search),
         Err(failure) => search.and(Err(failure)),
     }
 }
@@ -162,7 +163,7 @@ fn check_listed(node_errors: &BTreeMap<u64, String>) -> Result<(), Failure> {
     }
     let causes = Vec::from_iter(node_errors.values().cloned()).join("; ");
     Err(Failure::error(format!("not all copies could be listed: {causes}"))
-        .hint("repair or remove those nodes, or select another with --node"))
+        .hint("start or repair those nodes, give them up with 'cluster remove-node', or select another with --node"))
 }
 
 /// Health names `--delete` as a remedy, so `--yes` alone must not destroy the last copy of an event.
@@ -264,50 +265,33 @@ fn copy_table(copies: &[SetAsideCopy], is_complete: bool) -> String {
     table(&["topic", "partition", "node", "directory", "lost offsets"], rows)
 }
 
-/// Returns the copies to read among those of one partition, and the offsets to read.
-fn choose(
-    copies: &[SetAsideCopy],
-    offset: Option<i64>,
-) -> Result<(Vec<&SetAsideCopy>, Vec<Range<i64>>), Failure> {
-    let ranges =
-        |copy| offset.map_or_else(|| lost_ranges(copy), |it| Vec::from_iter(Some(it..i64::MAX)));
-    let candidates: Vec<_> = copies.iter().filter(|copy| !ranges(copy).is_empty()).collect();
-    let Some(&first) = candidates.first() else {
-        return Err(match copies {
-            [] => Failure::new(Exit::NotFound, "found no such copy").hint(FORGOTTEN_TOPICS_HINT),
-            _ => Failure::new(
-                Exit::NotFound,
-                "no copy is known to have events that the partition lacks",
-            )
-            .hint("--offset prints a copy's events from any offset"),
-        });
+/// Returns the copies to read among those of one partition, each with the offsets to read.
+fn choose(copies: &[SetAsideCopy], offset: Option<i64>) -> Result<Vec<Source<'_>>, Failure> {
+    let source = |copy| Source {
+        copy,
+        wanted: offset.map_or_else(|| lost_ranges(copy), |it| Vec::from_iter(Some(it..i64::MAX))),
     };
-    // The events of an earlier recovery may have been published already.
-    let nodes = BTreeSet::from_iter(candidates.iter().map(|copy| copy.node));
-    let is_one_recovery = nodes.len() == candidates.len()
-        && candidates.iter().all(|copy| lost_ranges(copy) == lost_ranges(first));
-    if !is_one_recovery {
-        let message = format!("several copies may have other events: {}", locations(&candidates));
-        return Err(Failure::usage(message).hint("select one with --node and --directory"));
+    let sources = Vec::from_iter(copies.iter().map(source).filter(|it| !it.wanted.is_empty()));
+    match (copies, &*sources) {
+        ([], _) => {
+            Err(Failure::new(Exit::NotFound, "found no such copy").hint(FORGOTTEN_TOPICS_HINT))
+        }
+        (_, []) => Err(Failure::new(
+            Exit::NotFound,
+            "no copy is known to have events that the partition lacks",
+        )
+        .hint("--offset prints a copy's events from any offset")),
+        _ => Ok(sources),
     }
-    Ok((candidates, ranges(first)))
 }
 
 fn location(copy: &SetAsideCopy) -> String {
     format!("{} on node {}", copy.directory, copy.node)
 }
 
-fn locations(copies: &[&SetAsideCopy]) -> String {
-    list(&Vec::from_iter(copies.iter().copied().map(location)))
-}
-
-async fn print_events(
-    admin: &Admin,
-    copies: &[&SetAsideCopy],
-    ranges: &[Range<i64>],
-) -> Result<(), Failure> {
+async fn print_events(admin: &Admin, sources: &[Source<'_>]) -> Result<(), Failure> {
     let mut out = BufWriter::new(io::stdout());
-    let mut merged = merge::MergedCopies::new(admin, copies, ranges);
+    let mut merged = MergedCopies::new(admin, sources);
     let mut printed = 0_u64;
     while let Some(event) = merged.next().await {
         let json = serde_json::to_string(&RecordView::from(&event)).map_err(io::Error::from)?;
@@ -315,8 +299,8 @@ async fn print_events(
         printed += 1;
     }
     quiet_on_broken_pipe(out.flush())?;
-    let (events, from) = (count(printed, "event"), ranges.first().map_or(0, |first| first.start));
-    notice(&format!("printed {events} from offset {from} of {}", locations(copies)));
+    let locations = Vec::from_iter(sources.iter().map(|source| location(source.copy)));
+    notice(&format!("printed {} of {}", count(printed, "event"), list(&locations)));
     merged.finish()?;
-    check_intact(copies.iter().copied())
+    check_intact(sources.iter().map(|source| source.copy))
 }

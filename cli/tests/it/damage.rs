@@ -312,7 +312,7 @@ fn a_longer_copy_hides_no_event_of_a_shorter_one() {
     nodes.restart(&[0, 1, 2], || ());
     nodes.run_ok("cluster health --wait");
     let printed = nodes.run("cluster lost-events orders -p0 --offset 0");
-    assert_eq!(printed_values(&printed), ["common", "long", "short", "longer"], "{printed:?}");
+    assert_eq!(printed_values(&printed), ["common", "long", "longer", "short"], "{printed:?}");
 }
 
 #[test]
@@ -423,6 +423,33 @@ fn a_search_that_misses_a_node_prints_the_rest_and_fails() {
         assert_eq!(output.status.code(), Some(1));
     }
     nodes.run_ok("cluster lost-events --node 1");
+}
+
+#[test]
+fn a_search_fails_until_a_replaced_node_is_given_up() {
+    let nodes = Nodes::start_with(4, |config| {
+        (config.cluster_replace_after_ms, config.cluster_balance_check_ms) = (1_000, 100)
+    });
+    nodes.run_ok("cluster health --wait");
+    nodes.kill(&[3]);
+    nodes.until_output("cluster health", "node 4 stayed down and was replaced");
+    nodes.runtime.block_on(until("every node knows it", || async {
+        let output = nodes.run("cluster lost-events");
+        assert_eq!(output.status.code(), Some(1));
+        stderr(&output).contains("node 4 stayed down and was replaced")
+    }));
+    nodes.run_ok("cluster remove-node 4");
+    nodes.until_output("cluster lost-events", "found no copy");
+}
+
+#[test]
+fn a_copy_is_not_called_redundant_while_its_partition_is_unreadable() {
+    let nodes = damage_replicas([&[], &[], &[]]);
+    nodes.set_copy_aside(0);
+    (0..3).for_each(|index| nodes.damage(index, "second"));
+    nodes.restart(&[0, 1, 2], || ());
+    let preview = nodes.run("cluster lost-events --delete --node 1 --dry-run --timeout 2s");
+    assert!(stderr(&preview).contains("cannot be compared with its partition"), "{preview:?}");
 }
 
 #[test]

@@ -13,15 +13,12 @@ enum Counterpart {
     Same,
     /// Other events, or none yet.
     Other,
-    /// They were deleted or compacted, or cannot be read.
+    /// They were deleted or compacted.
     Unknown,
 }
 
 /// Returns the offset from which the partition may lack the copy's events, if it lacks any.
-pub(super) async fn lost_offset(
-    admin: &Admin,
-    copy: &SetAsideCopy,
-) -> Result<Option<i64>, AdminError> {
+pub(super) async fn lost_offset(admin: &Admin, copy: &SetAsideCopy) -> Result<Option<i64>, String> {
     let (Some(topic), Some(end)) = (&copy.topic, copy.end_offset) else {
         return Ok(copy.lost_offset);
     };
@@ -32,13 +29,20 @@ pub(super) async fn lost_offset(
     // The damaged offsets that a recovery has changed, and after which the logs do not agree.
     let mut damaged: Vec<Range<i64>> = Vec::new();
     'pages: while let Some(offset) = next {
-        let page = admin.read_set_aside(copy, offset).await?;
+        let page = admin.read_set_aside(copy, offset).await.map_err(|error| error.to_string())?;
         next = page.next_offset;
         let changed = page.damaged.iter().map(|it| it.start.max(changed_from)..it.end);
         damaged.extend(changed.filter(|it| !it.is_empty()));
         for batch in page.batches.iter().filter(|batch| batch.record_count() > 0) {
             let is_earlier = batch.first_offset() < changed_from;
-            match counterpart(admin, topic, copy.partition, batch).await {
+            let found = match counterpart(admin, topic, copy.partition, batch).await {
+                // Only the partition could show that it still has these events.
+                Err(error) if is_earlier && copy.lost_offset.is_none() => {
+                    return Err(format!("it cannot be compared with its partition: {error}"));
+                }
+                found => found.unwrap_or(Counterpart::Unknown),
+            };
+            match found {
                 Counterpart::Same => {
                     may_restart = false;
                     damaged.retain(|it| it.start > batch.first_offset());
@@ -66,26 +70,24 @@ async fn counterpart(
     topic: &str,
     partition: u32,
     batch: &StoredBatch,
-) -> Counterpart {
+) -> Result<Counterpart, AdminError> {
     let offset = batch.first_offset();
     let fetched = match admin.fetch_batches(topic, partition, offset, 1).await {
         Ok(fetched) => fetched,
         Err(error) => {
             let refusal = error.refusal().filter(|it| it.reason() == reason::OFFSET_OUT_OF_RANGE);
-            let end = refusal.and_then(|it| it.metadata.get("high_watermark")?.parse::<i64>().ok());
-            return if end.is_some_and(|end| end <= offset) {
-                Counterpart::Other
-            } else {
-                Counterpart::Unknown
-            };
+            let Some(refusal) = refusal else { return Err(error) };
+            let end = refusal.metadata.get("high_watermark").and_then(|it| it.parse::<i64>().ok());
+            let is_beyond_end = end.is_some_and(|end| end <= offset);
+            return Ok(if is_beyond_end { Counterpart::Other } else { Counterpart::Unknown });
         }
     };
     let is_whole =
         |it: &StoredBatch| it.record_count() == it.next_offset().abs_diff(it.first_offset());
-    match fetched.batches.first().filter(|own| own.first_offset() <= offset) {
+    Ok(match fetched.batches.first().filter(|own| own.first_offset() <= offset) {
         Some(own) if own.has_same_records(batch) => Counterpart::Same,
         Some(own) if is_whole(own) && is_whole(batch) => Counterpart::Other,
         None if fetched.high_watermark <= offset => Counterpart::Other,
         Some(_) | None => Counterpart::Unknown,
-    }
+    })
 }

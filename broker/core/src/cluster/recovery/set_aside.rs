@@ -32,6 +32,10 @@ impl SetAsideCopies<'_> {
         nodes.sort_unstable();
         let calls = nodes.iter().map(|node| self.call(*node, Request::List(request.clone())));
         let mut listed = v1::ListSetAsideResponse::default();
+        // A recovery may have left such a node with events that its partition lacks.
+        let metadata = self.0.metadata();
+        let replaced = metadata.replaced_nodes.keys();
+        listed.node_errors.extend(replaced.map(|id| (*id, metadata.non_member_message(*id))));
         for (node, response) in nodes.iter().zip(join_all(calls).await) {
             match response {
                 Ok(response) => listed.copies.extend(response.copies),

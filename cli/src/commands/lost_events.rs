@@ -148,8 +148,10 @@ fn check_intact<'a>(copies: impl IntoIterator<Item = &'a SetAsideCopy>) -> Resul
     let Some(copy) = copies.into_iter().find(|copy| copy.end_offset.is_none()) else {
         return Ok(());
     };
-    let message = format!("{} is damaged, so some of its events may be missing", location(copy));
-    Err(Failure::error(message).hint("--node and --directory select another copy"))
+    Err(Failure::error(format!(
+        "{} is damaged, so some of its events may be missing",
+        location(copy)
+    )))
 }
 
 fn is_identified(copy: &SetAsideCopy) -> bool {

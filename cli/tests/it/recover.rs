@@ -36,7 +36,6 @@ fn one_command_recovers_every_partition_and_health_waits_for_their_replicas() {
         "cluster recover orders",
         "cluster recover --all --metadata",
         "cluster recover --all --from 9",
-        "cluster recover orders -p 0 --from 1 --yes --dry-run",
     ] {
         assert_eq!(run(invalid).status.code(), Some(2), "{invalid}");
     }

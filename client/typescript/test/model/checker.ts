@@ -61,6 +61,8 @@ function checkScript(scenario: Scenario, history: History, number: number) {
   const attempts = history.attemptsOf(number);
   const [reason] = history.reasonsOf(number);
   let failures = 0;
+  // Only a handler's failure is certain to exhaust a job. A lock that expires unread may not.
+  const exhausting: Attempt[] = [];
   for (const [index, attempt] of attempts.entries()) {
     if (mayExpireUnread(history, attempts[index - 1], attempt))
       failures = Math.max(failures, attempt.deliveryCount - 1);
@@ -69,11 +71,12 @@ function checkScript(scenario: Scenario, history: History, number: number) {
     if (attempt.deliveryCount > failures + 1)
       throw new Disturbance(`job ${number} lost a delivery that no handler failed`);
     ensure(attempt.deliveryCount === failures + 1, number, "has an uncounted failure");
-    if (attempt.outcome === "failed") failures++;
+    if (attempt.outcome === "failed" && ++failures >= scenario.maxDeliveries)
+      exhausting.push(attempt);
   }
 
   const last = attempts.at(-1);
-  const isExhausted = failures >= scenario.maxDeliveries;
+  const isExhausted = exhausting.length > 0;
   const isLastAborted = isExhausted && last && outlastsItsJob(last);
   const hasExpired = reason !== undefined && !reason.includes(SCRIPTED);
   if (hasExpired && !isLastAborted && !mayExpireUnread(history, last))
@@ -87,7 +90,7 @@ function checkScript(scenario: Scenario, history: History, number: number) {
       throw new Problem(`job ${number} ran twice at once, and no lost lock was reported`);
     }
   }
-  ensure(failures <= scenario.maxDeliveries, number, "exceeded maxDeliveries");
+  ensure(!isExhausted || exhausting[0] === last, number, "exceeded maxDeliveries");
   const isDead = isExhausted || hasExpired || last?.outcome === "rejected";
   ensure((reason !== undefined) === isDead, number, `has the wrong dead letter: ${reason}`);
 }

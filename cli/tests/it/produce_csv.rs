@@ -94,6 +94,7 @@ fn chosen_reading_is_reported() {
             r#"{"a":"y","n":1.234}"#,
             "'n' (number)",
         ),
+        ("--column-type n=number", "a,n\nx,1\ny,1.234\n", r#"{"a":"y","n":1.234}"#, "(number)"),
         ("--value-schema avro", "n;\n1.234;\n4,5;\n", r#"{"n":4.5}"#, "decimal commas"),
     ] {
         assert_exit(&produce(cluster, &format!("{options} --dry-run"), file), 0, report);
@@ -169,7 +170,7 @@ fn types_come_from_the_options_or_the_schema() {
 #[test]
 fn invalid_file_is_rejected_with_its_line() {
     let cluster = &start();
-    let cases: [(&str, &[u8], &str); 19] = [
+    let cases: [(&str, &[u8], &str); 23] = [
         ("", b"a,b\n1,2,3\n", "line 2 has 3 cells, but the header on line 1 has 2"),
         ("--transaction t", b"a,b\r\n\"1\r\n\",2\r\n3,4,5", "line 4 has 3 cells,"),
         ("", b"a, a\n1,2\n", "two columns named 'a'"),
@@ -188,6 +189,10 @@ fn invalid_file_is_rejected_with_its_line() {
         ("", b"1,2027-01-03,4.50\n2,2027-01-14,12.00\n", "line 1 looks like data"),
         ("--columns a", b"1,2\n", "line 1 has 2 cells, but the table has 1 column"),
         ("--column-type b=number", b"a;b\nx;1.234\n", "choose --decimal-separator"),
+        ("--column-type b=number", b"a\tb\nx\t1.234\n", "choose --decimal-separator"),
+        ("--column-type b=number", b"b\n1.234\n", "choose --decimal-separator"),
+        ("--column-type b=number", b"a,b\nx,\"1,234\"\n", "choose --decimal-separator"),
+        ("--columns a,b", b"a,b\n1,2\n", "add --has-header"),
         ("-k a", b"a\n1\n", "--key-column"),
     ];
     for (options, file, message) in cases {

@@ -96,7 +96,9 @@ impl Reader for LineReader {
                 );
             }
             if !self.skips_blank_lines || !line.trim_ascii().is_empty() {
-                self.non_utf8_lines += u64::from(std::str::from_utf8(&line).is_err());
+                // UTF-16 and UTF-32 are often valid UTF-8, but text has no zero bytes.
+                let is_text = std::str::from_utf8(&line).is_ok() && !line.contains(&0);
+                self.non_utf8_lines += u64::from(!is_text);
                 let record = self.record(line.into()).inspect_err(|_| self.warn_about_input())?;
                 return Ok(Some(record.into()));
             }

@@ -15,7 +15,8 @@ enum Shape {
 impl Shape {
     fn of(cell: &str) -> Option<Self> {
         let text = Some(cell.trim()).filter(|text| !text.is_empty())?;
-        let unsigned = text.trim_start_matches(['-', '+']);
+        // Signs, currencies and `%` surround numbers.
+        let unsigned = text.trim_matches(|it: char| !it.is_alphanumeric());
         let consists_of = |marks: &str| {
             unsigned.starts_with(|first: char| first.is_ascii_digit())
                 && unsigned.chars().all(|it| it.is_ascii_digit() || marks.contains(it))
@@ -82,6 +83,8 @@ mod tests {
             ("1;2027-01-03;4,50", Some("2;2027-01-14;12,00"), true),
             ("1;Ada;", Some("2;Bob;Paris"), true),
             ("Ada;-4.5", None, true),
+            ("Tea;$4.50;12 %", Some("Cup;3,20 €;7%"), true),
+            ("#;%", Some("1;7%"), false),
             ("id;name", Some("1;Ada"), false),
             ("id;name", None, false),
             ("id;1;2", Some("7;8;9"), false),

@@ -26,6 +26,8 @@ pub(super) struct Header {
     key_column: Option<usize>,
     /// `None` if each number must show it.
     decimal_separator: Option<DecimalSeparator>,
+    /// Whether commas separate the columns. Locales with decimal commas do not write such files.
+    has_comma_separator: bool,
 }
 
 struct Column {
@@ -75,7 +77,7 @@ impl Header {
         }
         let key_column = args.key_column.as_ref().map(|name| find(&names, name, "--key-column"));
         let (key_column, decimal_separator) = (key_column.transpose()?, args.decimal_separator);
-        Ok(Self { line, columns, key_column, decimal_separator })
+        Ok(Self { line, columns, key_column, decimal_separator, has_comma_separator: false })
     }
 
     /// Takes the decimal separator from the first number in `rows` that shows it, unless the user
@@ -84,9 +86,8 @@ impl Header {
         let cells = rows.iter().flat_map(|row| self.columns.iter().zip(&row.cells));
         let mut cells = cells.filter(|(column, _)| column.format.has_numbers);
         let detected = cells.find_map(|(_, cell)| numbers::separator_of(cell.trim()));
-        // Spreadsheets write semicolons where numbers have commas.
-        let default = (separator != b';').then_some(DecimalSeparator::Point);
-        self.decimal_separator = self.decimal_separator.or(detected).or(default);
+        self.decimal_separator = self.decimal_separator.or(detected);
+        self.has_comma_separator = separator == b',' && self.width() > 1;
     }
 
     pub(super) fn has_row(&self) -> bool {
@@ -130,7 +131,9 @@ impl Header {
         let named =
             self.columns.iter().zip(&cells).filter(|(column, cell)| !column.is_unused(cell));
         for (Column { name, quoted_name, format, .. }, cell) in named {
-            let value = format.to_json(cell, self.decimal_separator).map_err(|expected| {
+            let has_point = self.has_comma_separator && !cell.contains(',');
+            let separator = self.decimal_separator.or(has_point.then_some(DecimalSeparator::Point));
+            let value = format.to_json(cell, separator).map_err(|expected| {
                 Failure::usage(format!("line {line}, column '{name}': expected {expected}"))
             })?;
             if let Some(value) = value {
@@ -153,7 +156,9 @@ impl Header {
             let failure =
                 Failure::usage(format!("line {line} has {} cells, but {limit}", cells.len()));
             return Err(match width {
-                1 => failure.hint(format!("{HEADER_HINT}, or choose a --separator")),
+                1 => failure.hint(format!(
+                    "{HEADER_HINT}; for a single column, choose a --separator that no cell has"
+                )),
                 _ => {
                     failure.hint("a cell that contains the separator or a line break needs quotes")
                 }
@@ -171,8 +176,11 @@ impl Header {
             && pairs()
                 .all(|(column, cell)| column.is_unused(cell) || column.name == column_name(cell))
         {
-            return Err(Failure::usage(format!("line {line} repeats the header"))
-                .hint("delete it, or publish one file at a time"));
+            let hint = match self.has_row() {
+                true => "delete it, or publish one file at a time",
+                false => "add --has-header",
+            };
+            return Err(Failure::usage(format!("line {line} repeats the header")).hint(hint));
         }
         Ok(())
     }

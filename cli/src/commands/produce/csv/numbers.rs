@@ -1,4 +1,4 @@
-//! Reads numbers with a decimal point, as in JSON, or with a decimal comma, as in `1.234,5`.
+//! Reads numbers with a decimal point, as in `1,234.5`, or with a decimal comma, as in `1.234,5`.
 
 use serde::de::IgnoredAny;
 
@@ -6,6 +6,9 @@ use crate::args::DecimalSeparator;
 
 pub(super) const AMBIGUOUS: &str =
     "a number with one reading; choose --decimal-separator point or --decimal-separator comma";
+
+/// What locales put between groups of three digits, apart from the other separator.
+const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
 
 /// Returns the separator of a number that shows it beyond doubt.
 pub(super) fn separator_of(text: &str) -> Option<DecimalSeparator> {
@@ -42,26 +45,27 @@ pub(super) fn to_json(
     match separator {
         None if is_ambiguous(text) => Err(AMBIGUOUS),
         None => to_json(text, separator_of(text).or(Some(DecimalSeparator::Point))),
-        Some(DecimalSeparator::Point) => Some(text.to_owned()).filter(|it| is_json(it)).ok_or(
+        Some(DecimalSeparator::Point) => plain(text, '.', ',').ok_or(
             "a number such as -1234.5, without leading zeros or a unit; --decimal-separator comma \
              reads -1.234,5",
         ),
-        Some(DecimalSeparator::Comma) => with_point(text).filter(|it| is_json(it)).ok_or(
+        Some(DecimalSeparator::Comma) => plain(text, ',', '.').ok_or(
             "a number such as -1.234,5, without leading zeros or a unit; --decimal-separator point \
              reads -1234.5",
         ),
     }
 }
 
-/// Replaces a decimal comma, and removes the points between groups of three digits.
-fn with_point(text: &str) -> Option<String> {
-    let (whole, fraction) = text.split_at(text.find(',').unwrap_or(text.len()));
-    if let Some((first, rest)) = whole.trim_start_matches('-').split_once('.')
-        && !(is_first_group(first) && rest.split('.').all(is_group))
+/// Returns a number with a decimal point, and without marks between groups of three digits.
+fn plain(text: &str, decimal: char, other: char) -> Option<String> {
+    let is_mark = |it: char| it == other || GROUP_MARKS.contains(&it);
+    let (whole, fraction) = text.split_at(text.find(decimal).unwrap_or(text.len()));
+    if let Some((first, rest)) = whole.trim_start_matches('-').split_once(is_mark)
+        && !(is_first_group(first) && rest.split(is_mark).all(is_group))
     {
         return None;
     }
-    Some(whole.replace('.', "") + &fraction.replace(',', "."))
+    Some(whole.replace(is_mark, "") + &fraction.replace(decimal, ".")).filter(|it| is_json(it))
 }
 
 fn is_json(text: &str) -> bool {
@@ -81,12 +85,15 @@ mod tests {
             ("4.50", [Some("4.50"), Some("4.50"), None]),
             ("4,50", [Some("4.50"), None, Some("4.50")]),
             ("1.234", [None, Some("1.234"), Some("1234")]),
-            ("-1,234", [None, None, Some("-1.234")]),
+            ("-1,234", [None, Some("-1234"), Some("-1.234")]),
             ("0.234", [Some("0.234"), Some("0.234"), None]),
             ("-1.234.567,5", [Some("-1234567.5"), None, Some("-1234567.5")]),
             ("1,5E+10", [Some("1.5E+10"), None, Some("1.5E+10")]),
-            ("1,234.5", [None; 3]),
-            ("1,234,567", [None; 3]),
+            ("1,234.5", [Some("1234.5"), Some("1234.5"), None]),
+            ("1,234,567", [Some("1234567"), Some("1234567"), None]),
+            ("1\u{a0}234,5", [Some("1234.5"), None, Some("1234.5")]),
+            ("1'234", [Some("1234"); 3]),
+            ("12,34,567", [None; 3]),
             ("31.12.2027", [None; 3]),
             ("007", [None; 3]),
         ] {

@@ -114,7 +114,7 @@ impl Rows {
         let is_line_end = matches!(byte, b'\r' | b'\n');
         self.state = match (self.state, byte) {
             // Text has no zero bytes, but UTF-16 and workbooks do.
-            (_, 0) => return Err(self.not_utf8()),
+            (_, 0) => return Err(self.not_utf8("UTF-16LE")),
             (State::CellStart, b'"') => {
                 self.cell.clear();
                 self.quote_line = self.line;
@@ -127,7 +127,7 @@ impl Rows {
             }
             _ if is_line_end || byte == self.separator => {
                 let cell = String::from_utf8(mem::take(&mut self.cell));
-                let cell = cell.map_err(|_| self.not_utf8())?;
+                let cell = cell.map_err(|_| self.not_utf8("WINDOWS-1252"))?;
                 self.cells.push(cell);
                 State::CellStart
             }
@@ -165,10 +165,10 @@ impl Rows {
         }
     }
 
-    fn not_utf8(&self) -> Failure {
-        Failure::usage(format!("line {} is not UTF-8 text", self.line)).hint(
-            "save the file as 'CSV UTF-8', or convert it, as in 'iconv -f WINDOWS-1252 -t UTF-8'",
-        )
+    fn not_utf8(&self, likely_encoding: &str) -> Failure {
+        Failure::usage(format!("line {} is not UTF-8 text", self.line)).hint(format!(
+            "save the file as 'CSV UTF-8', or convert it, as in 'iconv -f {likely_encoding} -t UTF-8'",
+        ))
     }
 }
 

@@ -44,6 +44,15 @@ pub(super) fn in_queue(queue: &QueueDescription) -> Blocked {
     blocked.map(|it| (it.partition, it.ack_floor)).collect()
 }
 
+/// Names the transactions that are open now, for a group that has stopped at the end.
+pub(super) async fn warn_now(admin: &Admin, consume: &Consume) {
+    for topic in consume.topics.iter().filter(|_| !consume.uncommitted) {
+        if let Ok((_, blocked)) = find(admin, consume, Some(topic)).await {
+            warn(admin, consume, topic, &blocked).await;
+        }
+    }
+}
+
 /// Runs `reading`. If it waits for new events, warns once about each transaction that stays open.
 pub(super) async fn watch_during<T>(
     admin: &Admin,

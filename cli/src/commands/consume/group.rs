@@ -10,7 +10,7 @@ use highwater_client::{Admin, Client, shell};
 
 use super::range::Source;
 use super::search::{self, Search};
-use super::{Style, isolation, write_event};
+use super::{Style, blocked, isolation, write_event};
 use crate::args::Consume;
 use crate::commands::Session;
 use crate::commands::offsets::Bounds;
@@ -59,6 +59,7 @@ pub(super) async fn run(
             event = events.next() => event,
             reached = &mut at_end, if consume.until.is_some() => {
                 outcome = reached;
+                blocked::warn_now(&admin, consume).await;
                 break;
             }
             _ = tokio::signal::ctrl_c() => break,

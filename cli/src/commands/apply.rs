@@ -70,6 +70,9 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
             };
             steps.iter().map(line).collect()
         })?;
+        if steps.is_empty() {
+            notice("nothing to do");
+        }
         return match pending {
             0 => Ok(()),
             // Pending changes are not an error, so only the exit code reports them.

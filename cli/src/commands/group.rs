@@ -10,7 +10,7 @@ use highwater_client::{Admin, GroupMember, Start, reason};
 use serde_json::json;
 
 use super::losses::{self, confirm_loss};
-use super::offsets::Bounds;
+use super::offsets::{self, Bounds};
 use super::{Session, dead_letters};
 use crate::args::{Group, Reset};
 use crate::env;
@@ -93,12 +93,16 @@ async fn reset_offsets(session: &Session, reset: Reset) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
     let context = format!("resetting group '{}'", reset.name);
     let to = reset.to.start()?;
+    offsets::report_future_time(to);
     check_target(session, &admin, &reset, to).await?;
     let reset_all = async || reset_topics(&admin, &reset, to).await;
     let moved =
         run_when_empty(session, &admin, &reset.name, reset.wait, &context, reset_all).await?;
     if !reset.execute {
         notice("nothing was changed; --execute applies it");
+    }
+    if moved.iter().all(|it| it.from.is_none()) {
+        notice(&format!("note: group '{}' had no offsets there, so check its name", reset.name));
     }
     let view = ResetView { group: reset.name, executed: reset.execute, offsets: moved };
     output::show(session.format(), &view, |view| {
@@ -141,6 +145,7 @@ async fn check_target(
             Ok(preview) => preview,
             // The reset itself reports it.
             Err(failure) if losses::is_callers_mistake(&failure) => continue,
+            Err(failure) if failure.has_reason(reason::OFFSET_OUT_OF_RANGE) => continue,
             Err(failure) => losses::unchecked(&change, &failure),
         };
         match reset.execute {

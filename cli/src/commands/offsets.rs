@@ -5,6 +5,7 @@ use std::ops::Range;
 use highwater_client::{Admin, Start};
 
 use super::Session;
+use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::notice;
 use crate::position::{Position, Timestamp, as_unix_time_ms};
@@ -68,6 +69,15 @@ impl Bounds {
         }
     }
 
+    /// Fails if `to` is an offset that a partition lacks, as a command that moves none would.
+    pub(super) fn check_contains(&self, to: Start) -> Result<(), Failure> {
+        self.lacking(to).next().map_or(Ok(()), |(offset, partition, Range { start, end })| {
+            Err(Failure::error(format!(
+                "offset {offset} is out of range: partition {partition} begins at {start} and ends at {end}"
+            )))
+        })
+    }
+
     /// Whether `to` is an offset before the start of a partition.
     pub(super) fn start_after(&self, to: Start) -> bool {
         matches!(to, Start::Offset(offset) if self.0.iter().any(|(_, it)| offset < it.start))
@@ -75,13 +85,33 @@ impl Bounds {
 
     /// Reports the partitions in which the offset `to` becomes the nearer end of the log.
     pub(super) fn report_moves(&self, to: Start) {
-        let Start::Offset(offset) = to else { return };
-        let outside = self.0.iter().filter(|(_, it)| !(it.start..=it.end).contains(&offset));
-        for (partition, Range { start, end }) in outside {
-            let (side, nearest) = if offset < *start { ("start", start) } else { ("end", end) };
+        for (offset, partition, Range { start, end }) in self.lacking(to) {
+            let (side, nearest) = if offset < start { ("start", start) } else { ("end", end) };
             notice(&format!(
                 "note: partition {partition} has no offset {offset}; using its {side}, {nearest}"
             ));
         }
+    }
+
+    /// Returns the offset `to` with each partition that lacks it.
+    fn lacking(&self, to: Start) -> impl Iterator<Item = (i64, u32, Range<i64>)> {
+        self.0.iter().filter_map(move |(partition, offsets)| match to {
+            Start::Offset(offset) if !(offsets.start..=offsets.end).contains(&offset) => {
+                Some((offset, *partition, offsets.clone()))
+            }
+            _ => None,
+        })
+    }
+}
+
+/// Reports a starting time that has not come yet, since every current event is then skipped.
+pub(super) fn report_future_time(to: Start) {
+    if let Start::Timestamp(time_ms) = to
+        && time_ms > env::wall_ms()
+    {
+        notice(&format!(
+            "note: {} is in the future, so this skips all earlier events",
+            Timestamp(time_ms)
+        ));
     }
 }

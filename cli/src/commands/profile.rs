@@ -63,11 +63,14 @@ pub(crate) fn run(
                     format!("profile '{name}' does not exist"),
                 ));
             }
-            if profiles.current.as_deref() == Some(name.as_str()) {
-                profiles.current = None;
-            }
+            let was_default = profiles.current.take_if(|current| *current == name).is_some();
             profiles.save(&path)?;
             notice(&format!("deleted profile {name}"));
+            if was_default && let Ok((Profile { servers, .. }, _)) = in_effect(&profiles) {
+                notice(&format!(
+                    "warning: no profile is the default now, and commands go to {servers}"
+                ));
+            }
             output::data(format, &json!({"name": name, "deleted": true}))
         }
         ProfileCommand::List => {

@@ -17,7 +17,7 @@ use highwater_client::{Admin, Code, Start, reason};
 use serde_json::json;
 
 use super::losses::{self, confirm_loss};
-use super::offsets::Bounds;
+use super::offsets::{Bounds, report_future_time};
 use super::queue_update::QueueUpdate;
 use super::{Session, dead_letters, report};
 use crate::args::{self, MessageArgs};
@@ -38,6 +38,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let deletes_events =
                 settings.iter().any(|(key, value)| key == "retention" && value == "acknowledged");
             let from = from.start()?;
+            report_future_time(from);
             if let Start::Offset(_) = from {
                 let admin = session.connect().await?.admin();
                 Bounds::check(session, &admin, &topic, &[], from).await?.report_moves(from);
@@ -95,7 +96,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let filter = MessageFilter::new(events.name).states(&[MessageState::Stuck]);
             let filter = events.partition.into_iter().fold(filter, MessageFilter::partition);
             stuck(session, filter, usize::MAX).await?;
-            output::notice("without --dry-run, this discards these events");
+            output::notice("without --dry-run, this discards every stuck event");
             Ok(())
         }
         Command::Skip { events: messages, .. } => {
@@ -190,6 +191,10 @@ async fn alter(
             .hint("add --filter, or discard all waiting events with 'broker-cli queue purge'"));
     }
     let admin = session.connect().await?.admin();
+    if is_dry_run {
+        let planned = admin.plan_queue_update(name, set.clone(), unset.clone());
+        session.with_timeout(&format!("changing '{name}'"), planned).await?;
+    }
     let update = QueueUpdate::preview(session, &admin, name, set, unset, discards_waiting).await?;
     if is_dry_run {
         let effects = [vec![format!("changes queue '{name}'")], update.report()].concat();
@@ -335,6 +340,7 @@ async fn seek(
     is_dry_run: bool,
 ) -> Result<(), Failure> {
     let (mut to, admin) = (to.start()?, session.connect().await?.admin());
+    report_future_time(to);
     if let Start::Offset(_) = to {
         let queue = session.with_timeout("looking up the queue", admin.get_queue(name)).await?;
         let bounds = Bounds::check(session, &admin, &queue.topic, partition.as_slice(), to).await?;
@@ -342,6 +348,9 @@ async fn seek(
         if (partition.is_some() || queue.partitions == 1) && bounds.start_after(to) {
             bounds.report_moves(to);
             to = Start::Earliest;
+        }
+        if is_dry_run {
+            bounds.check_contains(to)?;
         }
     }
     let change = Change::SeekQueue { queue: name.to_owned(), partition, to };

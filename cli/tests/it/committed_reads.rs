@@ -158,6 +158,15 @@ fn trim_to_the_end_passes_an_open_transaction() {
 }
 
 #[test]
+fn a_group_that_reads_to_the_end_names_the_open_transaction() {
+    let orders = Orders::with_aborted_tail();
+    let open = orders.hold_back();
+    let read = orders.cluster.cli(&["consume", "orders", "-g", "billing", "--until", "end"]);
+    assert!(read.status.success() && stderr(&read).contains("transaction 'slow'"), "{read:?}");
+    orders.commit(open);
+}
+
+#[test]
 fn describe_names_the_transaction_that_holds_readers_back() {
     let orders = Orders::with_aborted_tail();
     let partition = || {

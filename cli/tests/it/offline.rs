@@ -128,7 +128,7 @@ fn profiles_are_created_used_listed_and_deleted() {
     assert_eq!(run(&["profile", "use", "c"]).status.code(), Some(3));
     let listed = stdout(&run(&["profile", "list"]));
     assert_eq!(listed, "NAME  SERVERS  IN USE\na     a:1\nb     b:1,b:2  yes\n");
-    assert!(run(&["profile", "delete", "b"]).status.success());
+    assert!(stderr(&run(&["profile", "delete", "b"])).contains("no profile is the default now"));
     assert_eq!(run(&["profile", "delete", "b"]).status.code(), Some(3));
     // After the default profile is deleted, there is no default.
     assert_eq!(stdout(&run(&["profile", "list"])), "NAME  SERVERS  IN USE\na     a:1\n");

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
+use crate::backup::assert_exit;
 use crate::cluster::Cluster;
 use crate::stderr;
 
@@ -60,6 +61,22 @@ fn relative_positions_and_kafka_aliases_are_accepted() {
     assert_eq!(trim.status.code(), Some(2), "{}", stderr(&trim));
     let trim = cluster.cli(&["topic", "trim", "orders", "-p", "0", "--to", "900", "--yes"]);
     assert!(stderr(&trim).contains("'topic describe'"), "{}", stderr(&trim));
+}
+
+#[test]
+fn previews_fail_like_their_commands_and_surprises_are_reported() {
+    let cluster = with_old_and_new_record();
+    for (line, code, text) in [
+        ("queue create jobs --topic orders --from 2099-01-01", 0, "is in the future"),
+        ("queue seek jobs --to 2099-01-01 --dry-run", 0, "is in the future"),
+        ("queue seek jobs --to 99 --dry-run", 1, "offset 99 is out of range"),
+        ("topic trim orders --to 99 --dry-run", 1, "offset 99 is out of range"),
+        ("topic trim orders --to 2 --dry-run", 0, "without --dry-run"),
+        ("queue alter jobs --lock 1ms --dry-run", 2, "lock"),
+        ("group reset-offsets biling --topic orders --to end", 0, "check its name"),
+    ] {
+        assert_exit(&cluster.cli(&Vec::from_iter(line.split(' '))), code, text);
+    }
 }
 
 #[test]

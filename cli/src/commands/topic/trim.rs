@@ -38,6 +38,7 @@ pub(super) async fn run(session: &Session, trim: Trim) -> Result<(), Failure> {
     let mut targets: BTreeMap<u32, Start> = partitions.iter().map(|it| (*it, to)).collect();
     match resolve(session, &admin, name, &partitions, to).await {
         resolved if trim.dry_run => {
+            Bounds::check(session, &admin, name, &partitions, to).await?.check_contains(to)?;
             let change = Change::TrimTopic { topic: name.clone(), before_offsets: resolved? };
             return losses::dry_run(session, change).await;
         }

@@ -58,14 +58,14 @@ pub(super) fn to_json(
 
 /// Returns a number with a decimal point, and without marks between groups of three digits.
 fn plain(text: &str, decimal: char, other: char) -> Option<String> {
-    let is_mark = |it: char| it == other || GROUP_MARKS.contains(&it);
     let (whole, fraction) = text.split_at(text.find(decimal).unwrap_or(text.len()));
-    if let Some((first, rest)) = whole.trim_start_matches('-').split_once(is_mark)
-        && !(is_first_group(first) && rest.split(is_mark).all(is_group))
+    let mark = whole.chars().find(|it| GROUP_MARKS.contains(it)).unwrap_or(other);
+    if let Some((first, rest)) = whole.trim_start_matches('-').split_once(mark)
+        && !(is_first_group(first) && rest.split(mark).all(is_group))
     {
         return None;
     }
-    Some(whole.replace(is_mark, "") + &fraction.replace(decimal, ".")).filter(|it| is_json(it))
+    Some(whole.replace(mark, "") + &fraction.replace(decimal, ".")).filter(|it| is_json(it))
 }
 
 fn is_json(text: &str) -> bool {
@@ -91,7 +91,7 @@ mod tests {
             ("1,5E+10", [Some("1.5E+10"), None, Some("1.5E+10")]),
             ("1,234.5", [Some("1234.5"), Some("1234.5"), None]),
             ("1,234,567", [Some("1234567"), Some("1234567"), None]),
-            ("1\u{a0}234,5", [Some("1234.5"), None, Some("1234.5")]),
+            ("1\u{a0}234,567", [Some("1234.567"), None, Some("1234.567")]),
             ("1'234", [Some("1234"); 3]),
             ("12,34,567", [None; 3]),
             ("31.12.2027", [None; 3]),

@@ -66,7 +66,7 @@ fn non_utf8_input_prints_a_warning() {
     let output = cluster.produce(&["produce", "names"], b"M\xfcller\nMeier\n");
     assert!(output.status.success(), "{}", stderr(&output));
     assert!(stderr(&output).contains("1 line not in UTF-8"), "{}", stderr(&output));
-    let utf16 = cluster.produce(&["produce", "orders", "--dry-run"], b"o\0n\0e\0");
+    let utf16 = cluster.produce(&["produce", "names"], b"o\0n\0e\0");
     assert!(stderr(&utf16).contains("1 line not in UTF-8"), "{utf16:?}");
 }
 

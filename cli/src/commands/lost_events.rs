@@ -250,7 +250,6 @@ fn copy_table(copies: &[SetAsideCopy], is_complete: bool) -> String {
     let rows = copies.iter().map(|copy| {
         let ranges = Vec::from_iter(lost_ranges(copy).iter().map(|it| describe_range(copy, it)));
         let lost = match (ranges.is_empty(), copy.end_offset) {
-            _ if let Some(error) = &copy.error => format!("unknown: {error}"),
             (false, None) if copy.has_unknown_gaps => {
                 format!("{}, and any that the copy's damage hides", ranges.join(", "))
             }
@@ -261,6 +260,7 @@ fn copy_table(copies: &[SetAsideCopy], is_complete: bool) -> String {
             (true, Some(_)) => "none".to_owned(),
             (true, None) => "none known: the copy is damaged".to_owned(),
         };
+        let lost = copy.error.as_ref().map_or(lost, |error| format!("unknown: {error}"));
         let (partition, node) = (copy.partition.to_string(), copy.node.to_string());
         [name(copy).to_owned(), partition, node, copy.directory.clone(), lost]
     });

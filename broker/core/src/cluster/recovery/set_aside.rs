@@ -182,9 +182,10 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
             (page.batches, page.next_offset) =
                 (read.batches, read.next_offset.map(u64::cast_signed));
             for offsets in read.damaged {
-                let damaged = page.damaged.push_mut(v1::LostOffsets::default());
+                let mut damaged = v1::LostOffsets::default();
                 (damaged.start, damaged.end) =
                     (offsets.start.cast_signed(), offsets.end.cast_signed());
+                page.damaged.push(damaged);
             }
         }
         Some(Request::Delete(_)) | None => return Err(invalid("request", "is required".into())),

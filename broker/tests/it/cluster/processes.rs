@@ -117,6 +117,18 @@ impl Process {
     /// Sends SIGSTOP, which leaves the connections open.
     pub(crate) fn pause(&self) {
         self.signal("-STOP");
+        // The other threads keep running until the one that got the signal is scheduled.
+        while self.has_active_thread() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// Always false without Linux's `/proc`.
+    fn has_active_thread(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid())).into_iter().flatten();
+        let mut statuses =
+            threads.flatten().flat_map(|it| std::fs::read_to_string(it.path().join("status")));
+        statuses.any(|status| status.contains("State:\tR") || status.contains("State:\tS"))
     }
 
     /// Sends SIGCONT.

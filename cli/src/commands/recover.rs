@@ -208,7 +208,6 @@ pub(crate) async fn run(
     let context = format!("looking for copies of {name}");
     let copies = copies.map_err(|error| Failure::from(error).context(&context))?;
     let Some(from) = from else { return show(session, copies.into()) };
-    let caveat = caveat(&copies, from);
     let loss = describe_recovery(&name, from, &copies, &topics);
     // There is nothing to confirm if the broker is going to refuse.
     if let Some(obstacle) = plan_from(&copies, from).and_then(|plan| plan.obstacle.as_ref()) {
@@ -235,7 +234,7 @@ pub(crate) async fn run(
         false => "'cluster health --wait' returns once it is fully replicated",
     };
     output::notice(&format!("{name} was recovered from {source}; {next}"));
-    caveat.iter().for_each(|caveat| output::notice(caveat));
+    caveat(&recovered, from).iter().for_each(|caveat| output::notice(caveat));
     if plan_from(&recovered, from).is_some_and(|plan| sets_events_aside(plan, lost)) {
         output::notice(LOST_EVENTS_HINT);
     }

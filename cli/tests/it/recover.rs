@@ -165,3 +165,43 @@ fn empty_replica_is_chosen_only_once_the_stopped_node_is_removed() {
     repeat("cluster recover logs --all", &|output| stdout(&output).contains("recovered"));
     runtime.block_on(cluster.stop());
 }
+
+#[test]
+fn one_command_recovers_deleted_directories_and_reports_their_events_as_lost() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let dir = tempfile::tempdir().expect("a directory");
+    let (cluster, data_dirs) = runtime.block_on(start_with_dirs(1));
+    runtime.block_on(cluster.create_topic("orders", 16));
+    let servers = cluster.servers();
+    let arguments = |line: &'static str| -> Vec<&str> {
+        ["--server", &servers, "--timeout", "60s"].into_iter().chain(line.split(' ')).collect()
+    };
+    let run = |line| cli(dir.path(), &arguments(line));
+    // The second round deletes the replicas that the first has assigned.
+    for _ in 0..2 {
+        assert!(produce(dir.path(), &arguments("produce orders"), b"x\n").status.success());
+        assert_eq!(stdout(&run("cluster health --wait")), "healthy\n");
+        runtime.block_on(cluster.kill(0));
+        for entry in std::fs::read_dir(data_dirs[0].join("groups")).expect("a directory") {
+            let path = entry.expect("an entry").path();
+            if !path.ends_with("0") {
+                std::fs::remove_dir_all(path).expect("removed");
+            }
+        }
+        runtime.block_on(cluster.start_node(0));
+        runtime.block_on(until("a plan for each partition", || async {
+            let plan = stdout(&run("cluster recover orders --all --dry-run"));
+            plan.matches("loses any events from offset 0").count() == 16
+        }));
+
+        let output = run("cluster recover --all --yes -o json");
+        assert!(output.status.success(), "{output:?}");
+        let recovered: Vec<Value> = serde_json::from_slice(&output.stdout).expect("JSON");
+        assert!(recovered.len() >= 16, "{recovered:?}");
+        for row in recovered.iter().map(Value::to_string) {
+            assert!(row.contains("loses any events") || row.contains("may be lost"), "{row}");
+        }
+    }
+    assert_eq!(stdout(&run("cluster health --wait")), "healthy\n");
+    runtime.block_on(cluster.stop());
+}

@@ -1,9 +1,9 @@
-//! Tracks this node's replicas: which are out of service and why, which are under repair, and when
-//! each was last replaced.
+//! Tracks this node's replicas: which are out of service and why, whose directories are locked, and
+//! when each was last replaced.
 //!
 //! `reconcile` decides which replicas belong here, and `repair` repairs them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -51,14 +51,29 @@ pub(super) struct LocalReplicas {
     clock: Arc<dyn Clock>,
     /// Replicas that are on disk but unusable, with the reason.
     out_of_service: RankedLock<Mutex<LiteMap<GroupId, OutOfService>>>,
-    /// Groups whose directories are locked by a repair.
-    repairing: Mutex<BTreeSet<GroupId>>,
+    /// The groups whose directories are locked, and whether the reconciler has had to skip each.
+    locked: Mutex<BTreeMap<GroupId, bool>>,
     /// Kept until the replica changes, is back in service, or is removed.
     surveys: Mutex<LiteMap<GroupId, CachedSurvey>>,
     /// Monotonic time at which each unrepairable replica was last replaced.
     replaced_at: Mutex<LiteMap<GroupId, Duration>>,
     /// The metadata index up to which the data of deleted topics has been removed from disk.
     clean_index: AtomicU64,
+}
+
+/// The exclusive right to open, create, repair or replace a group's directory.
+#[must_use]
+pub(super) struct DirectoryLock<'a> {
+    replicas: &'a LocalReplicas,
+    group: GroupId,
+}
+
+impl Drop for DirectoryLock<'_> {
+    fn drop(&mut self) {
+        if self.replicas.locked.lock().remove(&self.group) == Some(true) {
+            self.replicas.reopened.notify_one();
+        }
+    }
 }
 
 impl LocalReplicas {
@@ -69,7 +84,7 @@ impl LocalReplicas {
             file_demand: watch::Sender::new(FileDemand::default()),
             clock,
             out_of_service: RankedLock::new(Rank::OutOfService, Mutex::default()),
-            repairing: Mutex::default(),
+            locked: Mutex::default(),
             surveys: Mutex::default(),
             replaced_at: Mutex::default(),
             clean_index: AtomicU64::new(0),
@@ -181,24 +196,35 @@ impl LocalReplicas {
         }
     }
 
-    /// Locks a group's directory for a repair. Returns false if it is already locked.
-    pub(super) fn begin_repair(&self, group: GroupId) -> bool {
-        self.repairing.lock().insert(group)
+    /// Locks a group's directory, unless it is locked.
+    pub(super) fn try_lock(&self, group: GroupId) -> Option<DirectoryLock<'_>> {
+        self.acquire(group, false)
     }
 
-    /// Waits until the group's directory is unlocked, and locks it.
-    pub(super) async fn lock_for_repair(&self, group: GroupId) {
-        while !self.begin_repair(group) {
+    /// Like [`Self::try_lock`], but if the directory is locked, its release starts another pass of
+    /// the reconciler.
+    pub(super) fn lock_or_reconcile_later(&self, group: GroupId) -> Option<DirectoryLock<'_>> {
+        self.acquire(group, true)
+    }
+
+    /// Waits until a group's directory is unlocked, and locks it.
+    pub(super) async fn lock(&self, group: GroupId) -> DirectoryLock<'_> {
+        loop {
+            if let Some(lock) = self.try_lock(group) {
+                return lock;
+            }
             tokio::time::sleep(LOCK_POLL_INTERVAL).await;
         }
     }
 
-    pub(super) fn end_repair(&self, group: GroupId) {
-        self.repairing.lock().remove(&group);
-    }
-
-    pub(super) fn is_repairing(&self, group: GroupId) -> bool {
-        self.repairing.lock().contains(&group)
+    fn acquire(&self, group: GroupId, is_reconciler: bool) -> Option<DirectoryLock<'_>> {
+        let mut locked = self.locked.lock();
+        if let Some(was_skipped) = locked.get_mut(&group) {
+            *was_skipped |= is_reconciler;
+            return None;
+        }
+        locked.insert(group, false);
+        Some(DirectoryLock { replicas: self, group })
     }
 
     /// Fails with a human-readable reason if the replica was replaced too recently.

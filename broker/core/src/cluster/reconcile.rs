@@ -8,6 +8,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::local_replicas::DirectoryLock;
 use super::metadata::Metadata;
 use super::node::Node;
 use super::settings::partition_settings::partition_settings;
@@ -21,8 +22,6 @@ use crate::replica::{NewReplica, PartitionSettings, ReplicaError};
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum interval between attempts to delete data.
 const DELETION_BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// Interval between checks of whether a repair has released a directory.
-const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The outcome of the previous pass, which lets the next one skip unchanged topics.
 #[derive(Default)]
@@ -147,7 +146,7 @@ impl Node {
         metadata: &Metadata,
         before: Option<&Metadata>,
     ) -> bool {
-        let mut missing = Vec::new();
+        let (mut missing, mut locks) = (Vec::new(), Vec::new());
         for topic in topics {
             let earlier = before.and_then(|before| before.topics.get(&topic.name));
             let is_same = earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, topic));
@@ -157,16 +156,18 @@ impl Node {
                     return false;
                 }
                 // Skip the common case: in service and unchanged.
-                if !is_same || self.engine().get(partition.group).is_none() {
-                    let new = self.open_assigned_replica(topic, number, partition, &settings);
-                    missing.extend(
-                        new.map(|it| (it, metadata.epoch_floors.initial_epoch(&topic.name))),
-                    );
+                if (!is_same || self.engine().get(partition.group).is_none())
+                    && let Some((new, lock)) =
+                        self.open_assigned_replica(topic, number, partition, &settings)
+                {
+                    missing.push((new, metadata.epoch_floors.initial_epoch(&topic.name)));
+                    locks.push(lock);
                 }
             }
         }
         missing.retain(|(new, _)| may_create(self, new));
         self.create(missing);
+        drop(locks);
         topics.iter().for_each(|topic| self.configure_replicas(metadata, topic));
         topics.iter().flat_map(|topic| &topic.partitions).all(|partition| {
             let Some(assigned) = partition.assigned_to(self.id()) else { return true };
@@ -208,9 +209,7 @@ impl Node {
 
     async fn remove_superseded_replica(&self, partition: &PartitionView) -> bool {
         let group = partition.group;
-        while self.inner.replicas.is_repairing(group) {
-            tokio::time::sleep(REPAIR_POLL_INTERVAL).await;
-        }
+        let _lock = self.inner.replicas.lock(group).await;
         // The directory may hold the assigned replica by now.
         let Some(assigned) = partition.assigned_to(self.id()) else { return true };
         let engine = self.engine().clone();
@@ -251,15 +250,15 @@ impl Node {
         }
     }
 
-    /// Opens and configures a partition's local replica. Returns the replica to create if it is
-    /// missing.
+    /// Opens and configures a partition's local replica. If it is missing, returns the replica to
+    /// create, and the lock to hold until then.
     fn open_assigned_replica(
         &self,
         topic: &TopicView,
         number: u32,
         partition: &PartitionView,
         settings: &impl Deref<Target = PartitionSettings>,
-    ) -> Option<NewReplica> {
+    ) -> Option<(NewReplica, DirectoryLock<'_>)> {
         let replica = partition.assigned_to(self.id())?;
         let (group, settings) = (partition.group, **settings);
         if let Some(open) = self.engine().get(group) {
@@ -270,13 +269,14 @@ impl Node {
             self.engine().configure(group, settings);
             return None;
         }
-        if self.inner.replicas.is_out_of_service(group) {
+        let replicas = &self.inner.replicas;
+        let lock = replicas.lock_or_reconcile_later(group)?;
+        // The previous holder may have opened it.
+        if replicas.is_out_of_service(group) || self.engine().get(group).is_some() {
             return None;
         }
-        self.open_or_missing(topic, number, partition, replica, settings).unwrap_or_else(|error| {
-            self.inner.replicas.mark_failed(group, &error);
-            None
-        })
+        let missing = self.open_or_missing(topic, number, partition, replica, settings);
+        missing.inspect_err(|error| replicas.mark_failed(group, error)).ok()?.zip(Some(lock))
     }
 
     /// Opens a replica that is on disk, or returns the one to create.

@@ -344,10 +344,11 @@ impl Node {
             Some(uploads) => Some(self.continuation(group, uploads).await?),
             None => None,
         };
-        // Lock out the reconciler and repairs.
         let replicas = &self.inner.replicas;
-        replicas.lock_for_repair(group).await;
-        let salvage = replicas.lasting_failure(group).zip(request.salvage_from);
+        let lock = replicas.lock(group).await;
+        // Assigning the new replica has cleared the failure of a directory that is gone.
+        let gone = || self.engine().lacks_directory(group).then(|| "its directory is gone".into());
+        let salvage = replicas.lasting_failure(group).or_else(gone).zip(request.salvage_from);
         let why = "its group is being recovered".to_owned();
         let quarantine = Quarantine { why, is_damage: false };
         let out = OutOfService { quarantine, is_transient: false, repair: "running".to_owned() };
@@ -360,7 +361,7 @@ impl Node {
             let out = OutOfService { quarantine, is_transient: false, repair: String::new() };
             replicas.mark_out_of_service(group, out);
         }
-        replicas.end_repair(group);
+        drop(lock);
         outcome.map_err(|error| BrokerError::Internal(error.to_string()))?;
         if group == METADATA_GROUP {
             self.finish_metadata_recovery().await?;

@@ -202,14 +202,20 @@ impl Engine {
         context: &SalvageContext,
         sources: &[Source<'_>],
     ) -> Result<Salvage, StorageError> {
-        let saved = unless_corrupt(self.journal_record(context.group).map(Some))?;
         let mut dir = self.group_dir(context.group);
+        let saved = match intact_state(self.disk(), &dir)? {
+            Some(_) => unless_corrupt(self.journal_record(context.group).map(Some))?,
+            None => None,
+        };
+        // The `replica` file has the key of the record, but may be what is damaged.
+        let key = context.joined_replica.map_or(context.group, joined_key);
+        let saved = saved.unwrap_or_else(|| self.inner.journal.lock().saved(key));
         if self.is_of_other_topic(&dir, &context.topic_id)? {
             // Nothing in it may be used.
             dir.push("none");
         }
         let files = ReplicaFiles::new(Arc::clone(self.disk()), &dir);
-        Salvage::survey(&files, &saved.unwrap_or_default(), context, sources)
+        Salvage::survey(&files, &saved, context, sources)
     }
 
     /// Whether a whole directory, and not only its `replica` file, is another topic's. Two histories

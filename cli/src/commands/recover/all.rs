@@ -40,6 +40,9 @@ struct Recovery {
     /// Nodes that held a copy but did not respond.
     silent_nodes: Vec<u64>,
     recovered: bool,
+    /// Whether the broker may have recovered the partition without confirming it.
+    #[serde(skip)]
+    is_in_doubt: bool,
     error: Option<String>,
     /// Why the chosen copy may lack acknowledged events, apart from `silent_nodes`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -111,6 +114,7 @@ impl Recovery {
             warning: chosen.and_then(|copy| caveat(&found, copy.node)),
             silent_nodes: found.silent_nodes.clone(),
             recovered: false,
+            is_in_doubt: false,
             error: error.map(str::to_owned),
             store: StoreView::new(&found),
             continues_uploads: false,
@@ -141,10 +145,14 @@ impl Recovery {
     async fn execute(&mut self, admin: &Admin, choice: UploadsChoice) {
         let Some(from) = self.from.filter(|_| self.is_planned()) else { return };
         let lost = Lost::Partition(&self.topic, self.partition);
-        match admin.recover_with(lost, Some(from), choice).await {
+        self.is_in_doubt = true;
+        let outcome = admin.recover_with(lost, Some(from), choice).await;
+        self.is_in_doubt = outcome.as_ref().is_err_and(|it| it.code() != Code::InvalidArgument);
+        match outcome {
             Ok(found) => {
                 (self.recovered, self.store) = (true, StoreView::new(&found));
-                self.alternative = None;
+                // The copy may have changed since the plan.
+                (self.warning, self.alternative) = (caveat(&found, from), None);
                 self.follow(plan_from(&found, from));
             }
             Err(error) => self.error = Some(error.to_string()),
@@ -214,8 +222,9 @@ pub(crate) async fn run(
                 !left.is_available && (&left.topic, left.partition) == (&it.topic, it.partition)
             })
         };
-        recoveries
-            .retain(|it| it.error.is_none() || it.loss.conflict_offset.is_some() || is_down(it));
+        recoveries.retain(|it| {
+            it.error.is_none() || it.is_in_doubt || it.loss.conflict_offset.is_some() || is_down(it)
+        });
     }
     output::show(session.format(), &recoveries, |all| recovery_table(all))?;
     let failed = recoveries.iter().filter(|it| it.error.is_some()).count();
@@ -475,7 +484,7 @@ fn recovery_table(recoveries: &[Recovery]) -> String {
             (None, false, false) => vec!["planned".to_owned()],
         };
         state.extend(it.store.uploaded.iter().map(|uploaded| uploaded.describe()));
-        if it.error.is_none() {
+        if it.error.is_none() || it.is_in_doubt {
             state.extend(it.warning.iter().chain(&it.losses).chain(&it.alternative).cloned());
             let unknown = it.store.store_error.iter();
             state.extend(unknown.map(|error| format!("the object store was not checked: {error}")));

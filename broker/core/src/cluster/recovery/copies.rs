@@ -200,12 +200,16 @@ fn salvage_context(node: &Node, group: GroupId) -> Option<SalvageContext> {
         let founding = node.inner.membership.bootstrapper.promises.get();
         let founding = founding.filter(|it| it.cluster_id == node.inner.membership.cluster_id());
         let bootstrap = founding.map(|it| Metadata::bootstrapped(&it).to_image().encode_to_vec());
-        return Some(SalvageContext { bootstrap: bootstrap.map(Into::into), ..context });
+        let bootstrap = bootstrap.map(Into::into);
+        let joined_replica = node.inner.membership.joined.metadata_replica().map(|it| it.replica);
+        return Some(SalvageContext { bootstrap, joined_replica, ..context });
     }
     let metadata = node.metadata();
-    let (topic, partition, _) = metadata.topics.locate(group)?;
+    let (topic, partition, view) = metadata.topics.locate(group)?;
     let queues_from_end = queues_from_end(&metadata, &topic.id, partition);
-    Some(SalvageContext { topic_id: topic.id.clone(), partition, queues_from_end, ..context })
+    let joined_replica = view.assigned_to(node.id()).filter(|replica| !view.is_founding(*replica));
+    let topic_id = topic.id.clone();
+    Some(SalvageContext { topic_id, partition, joined_replica, queues_from_end, ..context })
 }
 
 /// Returns the IDs of the queues that were created at the end of a partition's log.

@@ -160,10 +160,10 @@ impl Node {
             }
             // The directory is locked, so retry later. A running repair will abort because of the
             // fence, and a running recovery installs its own replica.
-            if !self.inner.replicas.begin_repair(raft_group) {
+            let Some(_lock) = self.inner.replicas.try_lock(raft_group) else {
                 is_done = false;
                 continue;
-            }
+            };
             let outcome = match self.has_abandoned_replica(metadata, raft_group) {
                 Ok(true) => self.set_aside(raft_group).await,
                 other => other.map(drop),
@@ -172,7 +172,6 @@ impl Node {
                 tracing::error!(raft_group, %error, "cannot set aside an abandoned replica");
                 is_done = false;
             }
-            self.inner.replicas.end_repair(raft_group);
         }
         is_done
     }

@@ -112,19 +112,15 @@ impl Node {
         };
         let Some(joined) = newest.filter(is_usable) else { return Ok(()) };
         // A repair or recovery has locked the directory. The next round retries.
-        if !self.inner.replicas.begin_repair(METADATA_GROUP) {
-            return Ok(());
-        }
-        let replaced = match self.engine().replica_of(METADATA_GROUP) {
+        let Some(_lock) = self.inner.replicas.try_lock(METADATA_GROUP) else { return Ok(()) };
+        match self.engine().replica_of(METADATA_GROUP) {
             Ok(Some(replica)) if replica == own => {
                 self.replace_abandoned_replica(joined, own).await
             }
             // A repair has replaced it since it was read.
             Ok(_) => Ok(()),
             Err(error) => Err(error.to_string()),
-        };
-        self.inner.replicas.end_repair(METADATA_GROUP);
-        replaced
+        }
     }
 
     /// Returns the metadata replica that the responding node's metadata assigns to this node.

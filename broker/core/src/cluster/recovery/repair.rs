@@ -92,9 +92,7 @@ impl Node {
     /// Retries opening a replica that failed with an I/O error.
     async fn retry_opening(&self, group: GroupId) {
         let replicas = &self.inner.replicas;
-        if !replicas.begin_repair(group) {
-            return;
-        }
+        let Some(_lock) = replicas.try_lock(group) else { return };
         // Its topic may have been deleted since this was planned.
         if replicas.is_out_of_service(group) {
             let node = self.clone();
@@ -111,7 +109,6 @@ impl Node {
                 Err(error) => replicas.mark_failed(group, &error),
             }
         }
-        replicas.end_repair(group);
     }
 
     /// Whether the local replica is superseded, fenced or orphaned, and so must not be repaired.
@@ -135,13 +132,13 @@ impl Node {
     /// Retries a repair until the replica is repaired or replaced. Returns `group`.
     async fn repair_until_done(&self, group: GroupId, slots: &Semaphore) -> GroupId {
         loop {
-            self.inner.replicas.lock_for_repair(group).await;
+            let lock = self.inner.replicas.lock(group).await;
             let outcome = match self.is_replaced(group) {
                 true if group == METADATA_GROUP => self.install_new_metadata_replica().await,
                 true => Ok(()),
                 false => self.repair(group, slots).await,
             };
-            self.inner.replicas.end_repair(group);
+            drop(lock);
             match outcome {
                 Ok(()) => return group,
                 Err(RepairError::Transient(why)) => self.back_off(group, &why).await,
@@ -161,13 +158,11 @@ impl Node {
             let replaced = match group {
                 METADATA_GROUP => {
                     // A recovery may be replacing the directory.
-                    self.inner.replicas.lock_for_repair(group).await;
-                    let replaced = match self.inner.replicas.is_out_of_service(group) {
+                    let _lock = self.inner.replicas.lock(group).await;
+                    match self.inner.replicas.is_out_of_service(group) {
                         true => self.replace_local_metadata_replica().await,
                         false => Ok(()),
-                    };
-                    self.inner.replicas.end_repair(group);
-                    replaced
+                    }
                 }
                 _ => self.replace_local_replica(group).await,
             };

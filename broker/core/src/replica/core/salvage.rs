@@ -37,6 +37,8 @@ const LOSS_OFFSETS_MAX: u64 = i32::MAX as u64;
 pub(crate) struct SalvageContext {
     pub(crate) group: u64,
     pub(crate) node: u64,
+    /// The ID of the node's replica, if that joined the group after its creation.
+    pub(crate) joined_replica: Option<u64>,
     /// Empty for the metadata group.
     pub(crate) topic_id: String,
     pub(crate) partition: u32,
@@ -114,7 +116,11 @@ impl Salvage {
             ..ReplicaState::default()
         });
         let floor = durable_floor(saved, &state);
-        let durable_index = floor.committed.max(floor.promised.map_or(0, |it| it.index));
+        let durable_index = match floor.committed.max(floor.promised.map_or(0, |it| it.index)) {
+            // Nothing shows how far the log reached, so any tail may be missing.
+            0 => u64::MAX,
+            index => index,
+        };
         let mut checkpoints = Vec::new();
         for index in files.checkpoints()? {
             checkpoints.extend(files.load_checkpoint(index)?.filter(|it| it.index == index));

@@ -124,7 +124,7 @@ impl Failure {
         }
     }
 
-    fn from_reason(reason: &str, message: String) -> Self {
+    pub(crate) fn from_reason(reason: &str, message: String) -> Self {
         let (exit, hint) = exit_and_hint(reason);
         Self { exit, message, reason: reason.to_owned(), hint: hint.map(str::to_owned) }
     }

@@ -10,7 +10,7 @@ use highwater_client::bounded;
 use highwater_client::{Client, ClientBuilder, SERVERS_VARIABLE};
 use serde::{Deserialize, Serialize};
 
-use crate::args;
+use crate::args::{self, PROFILE_VARIABLE};
 use crate::failure::{Exit, Failure};
 
 /// The contents of the profile file.
@@ -246,7 +246,12 @@ pub(crate) fn resolve(
         return Ok((server.into(), Source::ServerOption));
     }
     if let Some(name) = profile {
-        return Ok((load()?.get(name)?.clone(), Source::NamedProfile(name.to_owned())));
+        let is_inherited = args::env_var(PROFILE_VARIABLE).is_some_and(|it| it == name);
+        let profile = load()?.get(name).cloned().map_err(|failure| match is_inherited {
+            true => failure.with_cause(&format!("{PROFILE_VARIABLE} selects it")),
+            false => failure,
+        })?;
+        return Ok((profile, Source::NamedProfile(name.to_owned())));
     }
     if let Some(env_var) = env_var.filter(|value| !value.is_empty()) {
         return Ok((env_var.into(), Source::ServersVariable));

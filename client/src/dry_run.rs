@@ -1,4 +1,4 @@
-//! Checks a sequence of administrative changes without making any, for `broker-cli apply`.
+//! Checks a sequence of administrative changes without making any, for `broker-cli`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -203,6 +203,27 @@ impl DryRun {
     /// Sets the authorization state.
     pub fn set_auth(&mut self, auth: Auth) {
         self.push(Request::SetAuth(auth.to_request()));
+    }
+
+    /// Removes a node.
+    pub fn remove_node(&mut self, node_id: u64) {
+        self.push(Request::RemoveNode(v1::RemoveNodeRequest { node_id }));
+    }
+
+    /// Assigns a partition's replicas to nodes, or replaces some of them.
+    pub fn reassign_partition(
+        &mut self,
+        topic: &str,
+        partition: u32,
+        node_ids: &[u64],
+        replace_node_ids: &[u64],
+    ) {
+        self.push(Request::ReassignPartition(v1::ReassignPartitionRequest {
+            topic: topic.to_owned(),
+            partition,
+            node_ids: node_ids.to_vec(),
+            replace_node_ids: replace_node_ids.to_vec(),
+        }));
     }
 
     fn change_right(&mut self, user: &str, right: &Right, is_withdrawn: bool) {

@@ -111,8 +111,8 @@ pub(crate) enum Queue {
     Skip {
         #[command(flatten)]
         events: MessageArgs,
-        /// With --all, only list the events.
-        #[arg(long, conflicts_with = "offsets")]
+        /// Only list the events.
+        #[arg(long)]
         dry_run: bool,
     },
     /// Discard the ready, delayed and stuck events.

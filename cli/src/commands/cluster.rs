@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use highwater_client::balance::NodeCondition;
-use highwater_client::{Admin, reason};
+use highwater_client::dry_run::DryRun;
+use highwater_client::{Admin, AdminError, reason};
 use highwater_transport::http1::{Connection, Error};
 use http::{Request, StatusCode, header};
 use serde_json::json;
@@ -10,7 +11,6 @@ use tokio::net::TcpStream;
 
 use super::Session;
 use super::drain::format_end;
-use super::topic::check_partitions;
 use super::topic::warn_if_two_replicas;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, human_bytes, or_dash, or_unknown, table};
@@ -180,25 +180,46 @@ pub(crate) async fn replace_replica(
     is_dry_run: bool,
 ) -> Result<(), Failure> {
     let loss = format!("discards node {node}'s replica of partition {partition} of '{topic}'");
+    let context =
+        format!("replacing the replica of partition {partition} of '{topic}' on node {node}");
     if is_dry_run {
-        let admin = session.connect().await?.admin();
-        let found = session.with_timeout("looking up the topic", admin.get_topic(topic)).await?;
-        check_partitions(found.partitions.len(), &[partition]).map_err(|it| it.context(topic))?;
-        let mut replicas = found.partitions.iter().filter(|it| it.partition == partition);
-        if !replicas.any(|it| it.replicas.contains(&node)) {
-            return Err(Failure::usage(format!("node {node} has no replica of that partition")));
-        }
+        let mut change = DryRun::default();
+        change.reassign_partition(topic, partition, &[], &[node]);
+        check_cluster_change(session, &session.connect().await?.admin(), change, &context).await?;
         return session.preview(&loss);
     }
     session.confirm(&loss)?;
     let admin = session.connect().await?.admin();
-    let context =
-        format!("replacing the replica of partition {partition} of '{topic}' on node {node}");
     session
         .with_timeout(&context, admin.reassign_partition(topic, partition, &[], &[node]))
         .await?;
     output::notice("replacement started; 'cluster health' shows its progress");
     output::data(session.format(), &json!({"topic": topic, "partition": partition, "node": node}))
+}
+
+/// Fails as the real request would. Only warns if the broker is too old to check it.
+pub(super) async fn check_cluster_change(
+    session: &Session,
+    admin: &Admin,
+    change: DryRun,
+    context: &str,
+) -> Result<(), Failure> {
+    let check = async {
+        match admin.dry_run(change).await.map(|outcome| outcome.rejection) {
+            Ok(None) => Ok(()),
+            Ok(Some((_, error))) | Err(error) if is_unknown_change(&error) => {
+                output::notice("warning: brokers before version 0.6.0 cannot check this change");
+                Ok(())
+            }
+            Ok(Some((_, error))) | Err(error) => Err(error),
+        }
+    };
+    session.with_timeout(context, check).await
+}
+
+fn is_unknown_change(error: &AdminError) -> bool {
+    let field = error.refusal().and_then(|refusal| refusal.metadata.get("field"));
+    error.reason() == reason::UNIMPLEMENTED || field.is_some_and(|field| field == "request")
 }
 
 #[cfg(test)]

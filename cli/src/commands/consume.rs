@@ -16,12 +16,14 @@ mod topics;
 use std::collections::HashSet;
 use std::io::{self, Write};
 
-use highwater_client::{Event, Isolation, escape};
+use highwater_client::{Event, Isolation, Start, escape};
 use serde::Serialize;
 
+use self::blocked::Watcher;
 use self::decode::DecodedRecord;
 use self::table::EventTable;
 use super::Session;
+use super::offsets::report_future_time;
 use crate::args::{Consume, PositionOrFormat};
 use crate::failure::Failure;
 use crate::output::{Format, notice, quiet_on_broken_pipe};
@@ -59,16 +61,23 @@ pub(crate) async fn run(session: &Session, mut consume: Consume) -> Result<(), F
     consume.topics.retain(|topic| seen.insert(topic.clone()));
     let (position, format) = split_output_option(&consume.position_or_format)?;
     let position = start_position(&consume, position)?;
+    if let Position::TimeMs(time_ms) = position {
+        report_future_time(Start::Timestamp(time_ms));
+    }
     let style = &mut style(format.or(session.output()), &consume)?;
     let (client, consume) = (&session.connect().await?, &consume);
+    let admin = client.admin();
+    let watcher = &Watcher::new(&admin, consume);
     let reading = async {
         match &consume.group {
             _ if consume.topics.is_empty() => queue::run(session, client, consume, style).await,
             None => topics::run(session, client, consume, position, style).await,
-            Some(group) => group::run(session, client, consume, group, position, style).await,
+            Some(group) => {
+                group::run(session, client, consume, group, position, style, watcher).await
+            }
         }
     };
-    blocked::watch_during(&client.admin(), consume, Box::pin(reading)).await
+    watcher.watch_during(Box::pin(reading)).await
 }
 
 /// Returns the position that `-o` or `--offset` gives, if it agrees with the other options.

@@ -145,7 +145,6 @@ async fn check_target(
             Ok(preview) => preview,
             // The reset itself reports it.
             Err(failure) if losses::is_callers_mistake(&failure) => continue,
-            Err(failure) if failure.has_reason(reason::OFFSET_OUT_OF_RANGE) => continue,
             Err(failure) => losses::unchecked(&change, &failure),
         };
         match reset.execute {

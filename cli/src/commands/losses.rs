@@ -138,6 +138,7 @@ pub(super) async fn warn_before_update(
 pub(super) fn is_callers_mistake(failure: &Failure) -> bool {
     failure.exit_code() == Exit::NotFound as u8
         || failure.has_reason(reason::INVALID_ARGUMENT)
+        || failure.has_reason(reason::OFFSET_OUT_OF_RANGE)
         || failure.has_reason(reason::READ_ONLY_TOPIC)
 }
 

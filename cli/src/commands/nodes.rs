@@ -4,10 +4,12 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use highwater_client::NodeState;
+use highwater_client::dry_run::DryRun;
 use indicatif::ProgressBar;
 use serde_json::json;
 
 use super::Session;
+use super::cluster::check_cluster_change;
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output;
@@ -61,6 +63,9 @@ pub(crate) async fn preview_removal(session: &Session, node: u64) -> Result<(), 
     let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
     let known =
         cluster.nodes.iter().find(|known| known.id == node).ok_or_else(|| not_a_member(node))?;
+    let mut change = DryRun::default();
+    change.remove_node(node);
+    check_cluster_change(session, &admin, change, &format!("removing node {node}")).await?;
     session.preview(&format!(
         "{}; it has {}",
         removal(node),

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use highwater_client::{Admin, Start};
+use highwater_client::{Admin, Start, reason};
 
 use super::Session;
 use crate::env;
@@ -71,11 +71,15 @@ impl Bounds {
 
     /// Fails if `to` is an offset that a partition lacks, as a command that moves none would.
     pub(super) fn check_contains(&self, to: Start) -> Result<(), Failure> {
-        self.lacking(to).next().map_or(Ok(()), |(offset, partition, Range { start, end })| {
-            Err(Failure::error(format!(
-                "offset {offset} is out of range: partition {partition} begins at {start} and ends at {end}"
-            )))
-        })
+        let lacking = self.lacking(to).next();
+        lacking
+            .map_or(Ok(()), |(offset, partition, log)| Err(out_of_range(offset, partition, &log)))
+    }
+
+    /// Fails unless each partition has an event at `offset`.
+    pub(super) fn check_has_event(&self, offset: i64) -> Result<(), Failure> {
+        let lacking = self.0.iter().find(|(_, log)| !log.contains(&offset));
+        lacking.map_or(Ok(()), |(partition, log)| Err(out_of_range(offset, *partition, log)))
     }
 
     /// Whether `to` is an offset before the start of a partition.
@@ -102,6 +106,13 @@ impl Bounds {
             _ => None,
         })
     }
+}
+
+fn out_of_range(offset: i64, partition: u32, Range { start, end }: &Range<i64>) -> Failure {
+    let message = format!(
+        "offset {offset} is out of range: partition {partition} begins at {start} and ends at {end}"
+    );
+    Failure::from_reason(reason::OFFSET_OUT_OF_RANGE, message)
 }
 
 /// Reports a starting time that has not come yet, since every current event is then skipped.

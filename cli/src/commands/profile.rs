@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use highwater_client::SERVERS_VARIABLE;
 use serde_json::json;
 
-use crate::args::{Credentials, Global, PROFILE_VARIABLE, Profile as ProfileCommand, Tls, env_var};
+use crate::args::{
+    Credentials, Global, PROFILE_VARIABLE, Profile as ProfileCommand, Tls, clean_value, env_var,
+};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, notice, table};
 use crate::profile::{Profile, Profiles, Source, file_path, resolve};
@@ -74,7 +76,11 @@ pub(crate) fn run(
             output::data(format, &json!({"name": name, "deleted": true}))
         }
         ProfileCommand::List => {
-            let source = in_effect(&profiles).ok().map(|(_, source)| source);
+            let (named, servers) =
+                (global.profile.and_then(clean_value), env_var(SERVERS_VARIABLE));
+            let server = global.server.and_then(clean_value);
+            let source = resolve(server, named.as_deref(), servers, || Ok(profiles.clone()));
+            let source = source.ok().map(|(_, source)| source);
             let names = profiles.profiles.keys();
             let rows: Vec<_> =
                 names.map(|name| view_with(&profiles, name, source.as_ref())).collect();

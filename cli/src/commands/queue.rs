@@ -92,6 +92,9 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             let summary = format!("made {} ready again", output::count(count, "event"));
             report(session, &ChangedCountView { count }, &summary)
         }
+        Command::Skip { events, dry_run: true } if !events.all => {
+            preview_skip(session, events).await
+        }
         Command::Skip { events, dry_run: true } => {
             let filter = MessageFilter::new(events.name).states(&[MessageState::Stuck]);
             let filter = events.partition.into_iter().fold(filter, MessageFilter::partition);
@@ -191,12 +194,9 @@ async fn alter(
             .hint("add --filter, or discard all waiting events with 'broker-cli queue purge'"));
     }
     let admin = session.connect().await?.admin();
-    if is_dry_run {
-        let planned = admin.plan_queue_update(name, set.clone(), unset.clone());
-        session.with_timeout(&format!("changing '{name}'"), planned).await?;
-    }
     let update = QueueUpdate::preview(session, &admin, name, set, unset, discards_waiting).await?;
     if is_dry_run {
+        update.validate(session, &admin).await?;
         let effects = [vec![format!("changes queue '{name}'")], update.report()].concat();
         return session.preview(&effects.join(", and "));
     }
@@ -301,6 +301,31 @@ fn selection(messages: &MessageArgs) -> MessageSelection {
         false => MessageSelection::offsets(messages.offsets.iter().copied()),
     };
     messages.partition.into_iter().fold(selection, MessageSelection::partition)
+}
+
+/// Lists those of the selected offsets that no worker has finished.
+async fn preview_skip(session: &Session, events: MessageArgs) -> Result<(), Failure> {
+    let MessageArgs { name, partition, offsets, .. } = events;
+    let admin = session.connect().await?.admin();
+    let queue = session.with_timeout("looking up the queue", admin.get_queue(&name)).await?;
+    let partition = partition.or((queue.partitions == 1).then_some(0)).ok_or_else(|| {
+        Failure::usage(format!("--offset needs --partition, since '{}' has several", queue.topic))
+    })?;
+    let offsets = BTreeSet::from_iter(offsets);
+    let first = Start::Offset(offsets.first().copied().unwrap_or_default());
+    let bounds = Bounds::check(session, &admin, &queue.topic, &[partition], first).await?;
+    let mut listed = Vec::new();
+    for offset in offsets {
+        bounds.check_has_event(offset)?;
+        let page = admin.browse_queue(Browse::new(&name).start_at(partition, offset).page_size(1));
+        let page = session.with_timeout("listing events", page).await?;
+        let found = page.messages.into_iter();
+        let found = found.filter(|(it, _)| (it.partition, it.offset) == (partition, offset));
+        listed.extend(found.map(|(it, value)| views::browsed_message(it, value, env::wall_ms())));
+    }
+    output::show(session.format(), &listed, |listed| tables::browsed(listed))?;
+    notice(&format!("without --dry-run, this discards {}", output::count(listed.len(), "event")));
+    Ok(())
 }
 
 /// Lists the first `count` matches. The timeout applies to each page.

@@ -59,6 +59,10 @@ pub(crate) struct QueueUpdate {
     other_losses: Option<LossPreview>,
 }
 
+fn is_destructive(key: &str) -> bool {
+    DESTRUCTIVE_QUEUE_KEYS.contains(&key)
+}
+
 impl QueueUpdate {
     /// Counts what the change would destroy. It changes and prints nothing.
     pub(crate) async fn preview(
@@ -80,13 +84,10 @@ impl QueueUpdate {
             unmatched,
             other_losses: None,
         };
-        let is_destructive = |key: &String| DESTRUCTIVE_QUEUE_KEYS.contains(&key.as_str());
-        if !keys.iter().any(is_destructive) {
+        if !keys.iter().any(|key| is_destructive(key)) {
             return Ok(update);
         }
-        let context = format!("changing '{name}'");
-        let planned = admin.plan_queue_update(name, update.set.clone(), update.unset.clone());
-        let planned = session.with_timeout(&context, planned).await?;
+        let planned = update.plan(session, admin).await?;
         let filter = planned.settings.get(FILTER).map_or("", String::as_str);
         let sets_filter = keys.contains(FILTER) && !filter.is_empty();
 
@@ -116,6 +117,20 @@ impl QueueUpdate {
             update.decide_waiting(session, admin, filter, discards_waiting).await?;
         }
         Ok(update)
+    }
+
+    /// Fails if the broker would reject the update.
+    pub(crate) async fn validate(&self, session: &Session, admin: &Admin) -> Result<(), Failure> {
+        // The preview has validated a destructive one.
+        if !self.set.iter().map(|(key, _)| key).chain(&self.unset).any(|key| is_destructive(key)) {
+            self.plan(session, admin).await?;
+        }
+        Ok(())
+    }
+
+    async fn plan(&self, session: &Session, admin: &Admin) -> Result<Queue, Failure> {
+        let planned = admin.plan_queue_update(&self.name, self.set.clone(), self.unset.clone());
+        session.with_timeout(&format!("changing '{}'", self.name), planned).await
     }
 
     /// Decides what happens to the messages that `filter` does not match.

@@ -75,6 +75,12 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
                     }
                     checked => checked?,
                 }
+                // The user may have been removed, so an unknown name is no error.
+                if let Some(user) = &created_by {
+                    notice(&format!(
+                        "warning: no schedule of user '{user}' matches; check the name"
+                    ));
+                }
             }
             if dry_run {
                 return show_selection(session, &selected);

@@ -379,6 +379,7 @@ fn unknown_field(key: &str, fields: &[(&'static str, Shape)]) -> String {
         (Some(home), _) if nearest.is_empty() => {
             format!("; it belongs {home}, so check its indentation")
         }
+        _ if key.ends_with("-ttl") => "; events expire with their topic's 'retention.ms'".into(),
         (_, Some((section, _))) => format!("; settings belong under '{section}'"),
         _ if nearest.is_empty() && is_top_level(fields) => {
             format!("; a key that only holds anchors must start with '{EXTENSION_PREFIX}'")
@@ -490,7 +491,7 @@ mod tests {
             ("prune: {topics: ['*.tmp']}", "'*' may only come last"),
             ("topics: {b: {<<: a}}", "line 1: topics.b: '<<' needs a map"),
             ("x-a: &a {partitions: -1}\ntopics: {b: {<<: *a}}", "line 1: topics.b.partitions: -1"),
-            ("queues: {q: {topic: t, x-message-ttl: 5}}", "unknown key 'x-message-ttl'"),
+            ("queues: {q: {topic: t, x-message-ttl: 5}}", "their topic's 'retention.ms'"),
             ("defaults: &a {}", "must start with 'x-'"),
             ("x-a: &a {}\n---\ntopics: {b: *a}", "line 3: topics.b: invalid YAML: an alias"),
             (

@@ -42,12 +42,6 @@ fn run_ok(nodes: &Nodes, servers: &str, arguments: &[&str]) -> String {
     stdout(&output)
 }
 
-/// Creates `orders` with one partition on each of three nodes, so that no leader can move.
-async fn create_orders(client: &Client) {
-    let topic = NewTopic::new("orders").partitions(3).replication_factor(1);
-    client.admin().create_topic(topic).await.unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn cli_works_through_a_mapped_port() {
     let (nodes, _) = start_unreachable(1).await;
@@ -85,7 +79,7 @@ async fn each_mapped_port_is_used_for_its_node_even_if_it_opens_late() {
     run_ok(&nodes, &servers, &["cluster", "health", "--wait"]);
     ports[2].reset(Vec::new());
     let client = Client::connect(&servers).await.unwrap();
-    create_orders(&client).await;
+    nodes.create_topic("orders").await;
     ports[2].reset(vec![nodes.addresses()[2]]);
     publish_to_each_partition(&client, "orders").await;
     let admin = client.admin();
@@ -124,7 +118,7 @@ async fn node_that_is_down_is_reported_as_unreachable_and_not_as_forwarded() {
     let nodes = Nodes::start(3, |_, _| {}).await;
     let first = nodes.addresses()[0].to_string();
     let client = Client::connect(&first).await.unwrap();
-    create_orders(&client).await;
+    nodes.create_topic("orders").await;
     let partitions = client.admin().get_topic("orders").await.unwrap().partitions;
     let last = nodes.brokers[2].node().id();
     let lost = partitions.iter().find(|partition| partition.replicas == [last]).unwrap();
@@ -146,7 +140,7 @@ async fn load_balancer_is_not_mistaken_for_one_node() {
     let nodes = Nodes::start(3, |_, _| {}).await;
     let addresses = nodes.addresses();
     let direct = Client::connect(&addresses[0].to_string()).await.unwrap();
-    create_orders(&direct).await;
+    nodes.create_topic("orders").await;
     for number in 0..12 {
         let offsets = [GroupOffset { topic: "orders".into(), partition: 0, offset: 0 }];
         direct.admin().commit_group_offsets(&format!("group-{number}"), &offsets).await.unwrap();
@@ -200,7 +194,7 @@ async fn certificate_must_match_the_address_in_use() {
     let by_name = format!("localhost:{}", ports[0].address.port());
     let builder = |servers: &str| Client::builder().servers(servers).tls_ca_file(&ca.file);
     let client = builder(&by_name).connect().await.unwrap();
-    create_orders(&client).await;
+    nodes.create_topic("orders").await;
     publish_to_each_partition(&client, "orders").await;
 
     let brief = Duration::from_secs(1);

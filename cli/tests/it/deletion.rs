@@ -217,13 +217,12 @@ fn dry_runs_change_nothing_even_with_yes() {
         ("topic alter orders -c retention.ms=1 -p 9", "changes topic 'orders', and deletes"),
         ("queue alter q --filter key=a --discard-waiting", "changes queue 'q', and discards"),
         ("queue skip q --all", "without --dry-run"),
+        ("queue skip q --offset 1,0,1", "discards 2 events"),
         ("queue redrive q", "redrives 0 dead letters"),
         ("queue dismiss q", "gives up on 0 dead letters"),
         ("user remove ada", "removes user 'ada'"),
         ("schema delete order", "soft-deletes version 1"),
-        ("cluster remove-node 1", "removes it permanently"),
         ("cluster add-node 1", "discards the replicas"),
-        ("cluster replace-replica orders -p 0 --node 1", "discards node 1's replica"),
         ("cluster lost-events --delete --node 1 --discard-events", "deletes all that is set aside"),
         ("schedule cancel --topic orders", "selected 1 schedule"),
     ] {
@@ -233,7 +232,15 @@ fn dry_runs_change_nothing_even_with_yes() {
             "{line}: {output:?}"
         );
     }
-    for line in ["user remove bob", "schema delete order --permanent", "cluster remove-node 2"] {
+    for line in [
+        "user remove bob",
+        "schema delete order --permanent",
+        "queue skip q --offset 2",
+        "queue alter q --lock never",
+        "cluster remove-node 2",
+        "cluster remove-node 1",
+        "cluster replace-replica orders -p 0 --node 1",
+    ] {
         let output = cluster.cli(&Vec::from_iter(line.split(' ').chain(["--dry-run"])));
         assert!(!output.status.success() && !stderr(&output).contains("--dry-run"), "{output:?}");
     }

@@ -158,6 +158,12 @@ fn profile_that_a_variable_overrides_is_not_reported_as_in_use() {
         let listed = run(&["profile", "list"]);
         assert!(stdout(&listed).ends_with("staging:1     overridden\n"), "{listed:?}");
         assert_eq!(stderr(&listed), warning);
+        let named = run(&["profile", "list", "--profile", "staging"]);
+        assert!(stdout(&named).ends_with("staging:1     yes\n"), "{named:?}");
+        assert!(run(&["profile", "delete", "production"]).status.success());
+        let failure = stderr(&run(&["--timeout", "200ms", "topic", "list"]));
+        assert_eq!(failure.contains("HIGHWATER_PROFILE selects it"), value == "production");
+        assert!(run(&["profile", "create", "production", "production:1"]).status.success());
     }
 }
 

@@ -68,6 +68,7 @@ fn previews_fail_like_their_commands_and_surprises_are_reported() {
     let cluster = with_old_and_new_record();
     for (line, code, text) in [
         ("queue create jobs --topic orders --from 2099-01-01", 0, "is in the future"),
+        ("consume orders --offset 2099-01-01", 0, "is in the future"),
         ("queue seek jobs --to 2099-01-01 --dry-run", 0, "is in the future"),
         ("queue seek jobs --to 99 --dry-run", 1, "offset 99 is out of range"),
         ("topic trim orders --to 99 --dry-run", 1, "offset 99 is out of range"),

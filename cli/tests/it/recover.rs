@@ -32,6 +32,9 @@ fn one_command_recovers_every_partition_and_health_waits_for_their_replicas() {
     let scheduled = produce(dir.path(), &arguments("produce orders --delay 1h --id later"), b"x\n");
     assert!(scheduled.status.success(), "{}", stderr(&scheduled));
     run_ok("cluster health --wait");
+    run_ok("cluster replace-replica orders -p 0 --node 2 --dry-run");
+    let refused = run("cluster remove-node 3 --dry-run");
+    assert!(stderr(&refused).contains("would leave 2 nodes"), "{refused:?}");
     for invalid in [
         "cluster recover orders",
         "cluster recover --all --metadata",

@@ -25,6 +25,12 @@ impl Browse {
         self
     }
 
+    /// Omits the messages before this offset, and those of earlier partitions.
+    pub fn start_at(mut self, partition: u32, offset: i64) -> Self {
+        self.0.from = Some(v1::QueueOffset { partition, offset });
+        self
+    }
+
     /// Sets the maximum size of a page, up to 1,000. Default: 100.
     pub fn page_size(mut self, messages: u32) -> Self {
         self.0.count_max = messages;

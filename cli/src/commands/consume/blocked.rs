@@ -1,6 +1,7 @@
 //! Warns when an open transaction hides later events. A failed lookup never fails the command.
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -8,6 +9,7 @@ use highwater_client::queue::{QueueDescription, QueueState};
 use highwater_client::{Admin, AdminError, Isolation};
 
 use crate::args::Consume;
+use crate::commands::Session;
 use crate::output::{count, notice};
 use crate::views::BlockingView;
 
@@ -44,51 +46,71 @@ pub(super) fn in_queue(queue: &QueueDescription) -> Blocked {
     blocked.map(|it| (it.partition, it.ack_floor)).collect()
 }
 
-/// Names the transactions that are open now, for a group that has stopped at the end.
-pub(super) async fn warn_now(admin: &Admin, consume: &Consume) {
-    for topic in consume.topics.iter().filter(|_| !consume.uncommitted) {
-        if let Ok((_, blocked)) = find(admin, consume, Some(topic)).await {
-            warn(admin, consume, topic, &blocked).await;
+/// Warns once about each transaction that blocks a reader.
+pub(super) struct Watcher<'a> {
+    admin: &'a Admin,
+    consume: &'a Consume,
+    /// The blocked partitions that a warning has named, by topic.
+    reported: RefCell<BTreeMap<String, Blocked>>,
+}
+
+impl<'a> Watcher<'a> {
+    pub(super) fn new(admin: &'a Admin, consume: &'a Consume) -> Self {
+        Self { admin, consume, reported: RefCell::default() }
+    }
+
+    /// Runs `reading`. If it waits for new events, warns about each transaction that stays open.
+    pub(super) async fn watch_during<T>(&self, reading: impl Future<Output = T>) -> T {
+        let consume = self.consume;
+        let may_wait = (consume.follow || consume.group.is_some()) && !consume.uncommitted;
+        let mut reading = std::pin::pin!(reading);
+        tokio::select! {
+            outcome = &mut reading => outcome,
+            () = self.watch(), if may_wait => reading.await,
         }
     }
-}
 
-/// Runs `reading`. If it waits for new events, warns once about each transaction that stays open.
-pub(super) async fn watch_during<T>(
-    admin: &Admin,
-    consume: &Consume,
-    reading: impl Future<Output = T>,
-) -> T {
-    let may_wait = (consume.follow || consume.group.is_some()) && !consume.uncommitted;
-    let mut reading = std::pin::pin!(reading);
-    tokio::select! {
-        outcome = &mut reading => outcome,
-        () = watch(admin, consume), if may_wait => reading.await,
-    }
-}
-
-async fn watch(admin: &Admin, consume: &Consume) {
-    if consume.topics.is_empty() {
-        return watch_one(admin, consume, None).await;
-    }
-    join_all(consume.topics.iter().map(|topic| watch_one(admin, consume, Some(topic.as_str()))))
-        .await;
-}
-
-/// Watches a topic, or else the queue.
-async fn watch_one(admin: &Admin, consume: &Consume, topic: Option<&str>) {
-    let (mut previous, mut reported) = (Blocked::new(), Blocked::new());
-    loop {
-        match find(admin, consume, topic).await {
-            Ok((topic, current)) => {
-                let lasting = &current & &previous;
-                warn(admin, consume, &topic, &(&lasting - &reported)).await;
-                (previous, reported) = (current, lasting);
+    /// Names the transactions that are open now, for a group that has stopped at the end.
+    pub(super) async fn warn_now(&self, session: &Session) {
+        for topic in self.consume.topics.iter().filter(|_| !self.consume.uncommitted) {
+            let context = format!("open transactions may hide later events of '{topic}'");
+            let found = find(self.admin, self.consume, Some(topic));
+            match session.with_timeout(&context, found).await {
+                Ok((topic, blocked)) => self.report(topic, blocked).await,
+                Err(failure) => notice(&format!("warning: {}", failure.message())),
             }
-            Err(error) if error.is_retriable() => {}
-            Err(_) => return,
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+
+    async fn watch(&self) {
+        if self.consume.topics.is_empty() {
+            return self.watch_one(None).await;
+        }
+        join_all(self.consume.topics.iter().map(|topic| self.watch_one(Some(topic)))).await;
+    }
+
+    /// Watches a topic, or else the queue.
+    async fn watch_one(&self, topic: Option<&str>) {
+        let mut previous = Blocked::new();
+        loop {
+            match find(self.admin, self.consume, topic).await {
+                Ok((topic, current)) => {
+                    let lasting = &current & &previous;
+                    if !lasting.is_empty() {
+                        self.report(topic, lasting).await;
+                    }
+                    previous = current;
+                }
+                Err(error) if error.is_retriable() => {}
+                Err(_) => return,
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn report(&self, topic: String, blocked: Blocked) {
+        let before = self.reported.borrow_mut().insert(topic.clone(), blocked.clone());
+        warn(self.admin, self.consume, &topic, &(&blocked - &before.unwrap_or_default())).await;
     }
 }
 

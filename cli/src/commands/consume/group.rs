@@ -8,9 +8,10 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use highwater_client::{Admin, Client, shell};
 
+use super::blocked::Watcher;
 use super::range::Source;
 use super::search::{self, Search};
-use super::{Style, blocked, isolation, write_event};
+use super::{Style, isolation, write_event};
 use crate::args::Consume;
 use crate::commands::Session;
 use crate::commands::offsets::Bounds;
@@ -30,6 +31,7 @@ pub(super) async fn run(
     group: &str,
     position: Position,
     style: &mut Style,
+    watcher: &Watcher<'_>,
 ) -> Result<(), Failure> {
     let (admin, filter) = (client.admin(), search::broker_filter(client, consume).await);
     let (mut members, mut ends) = (Vec::new(), Ends::default());
@@ -59,7 +61,7 @@ pub(super) async fn run(
             event = events.next() => event,
             reached = &mut at_end, if consume.until.is_some() => {
                 outcome = reached;
-                blocked::warn_now(&admin, consume).await;
+                watcher.warn_now(session).await;
                 break;
             }
             _ = tokio::signal::ctrl_c() => break,

@@ -8426,7 +8426,7 @@ pub struct DryRunChange {
     /// Required.
     #[prost(
         oneof = "dry_run_change::Request",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
     )]
     pub request: ::core::option::Option<dry_run_change::Request>,
 }
@@ -8502,6 +8502,12 @@ pub mod dry_run_change {
         /// Changes nothing, and is rejected unless queues have a setting with this name.
         #[prost(string, tag = "22")]
         QueueKey(::prost::alloc::string::String),
+        /// ClusterService.RemoveNode. The other nodes' room is checked without the earlier changes.
+        #[prost(message, tag = "23")]
+        RemoveNode(super::RemoveNodeRequest),
+        /// ClusterService.ReassignPartition. The partition is checked without the earlier changes.
+        #[prost(message, tag = "24")]
+        ReassignPartition(super::ReassignPartitionRequest),
     }
 }
 /// The outcome of a dry run.

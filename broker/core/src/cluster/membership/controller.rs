@@ -164,10 +164,15 @@ impl Node {
     /// Starts draining a node. Returns once the decision is committed, before its replicas have
     /// moved.
     pub async fn remove_node(&self, node_id: NodeId) -> Result<(), BrokerError> {
+        self.propose_command(command(self.removal_command(node_id)?)).await.map(drop)
+    }
+
+    /// Returns what [`Self::remove_node`] proposes, after its checks.
+    #[doc(hidden)]
+    pub fn removal_command(&self, node_id: NodeId) -> Result<Command, BrokerError> {
         self.shared_member_view()?;
         check_enough_nodes_remain(&self.cluster_state(), node_id)?;
-        let drain = DrainNode { node_id };
-        self.propose_command(command(Command::DrainNode(drain))).await.map(drop)
+        Ok(Command::DrainNode(DrainNode { node_id }))
     }
 
     /// Returns human-readable descriptions of the operations in progress, apart from automatic

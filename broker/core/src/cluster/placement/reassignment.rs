@@ -198,6 +198,19 @@ impl Node {
         nodes: Vec<NodeId>,
         replace: Vec<NodeId>,
     ) -> Result<(), BrokerError> {
+        let reassign = self.reassignment_command(topic, partition, nodes, replace).await?;
+        self.propose_command(command(reassign)).await.map(drop)
+    }
+
+    /// Returns what [`Self::reassign_partition`] proposes, after its checks.
+    #[doc(hidden)]
+    pub async fn reassignment_command(
+        &self,
+        topic: &str,
+        partition: u32,
+        nodes: Vec<NodeId>,
+        replace: Vec<NodeId>,
+    ) -> Result<Command, BrokerError> {
         let view = self.shared_member_view()?;
         let Some(found) = view.topics.get(topic) else {
             return Err(self.unknown_topic(topic));
@@ -244,15 +257,14 @@ impl Node {
                 ),
             });
         }
-        let reassign = ReassignPartition {
+        Ok(Command::ReassignPartition(ReassignPartition {
             group_id: partition_view.group,
             desired_replicas: desired_replicas::after_move(partition_view, nodes.len()),
             node_ids: nodes,
             replace_node_ids: replace,
             reassignments: partition_view.reassignments,
             cause,
-        };
-        self.propose_command(command(Command::ReassignPartition(reassign))).await.map(drop)
+        }))
     }
 
     /// Retries the quorum check briefly, because follower progress is unknown during an election

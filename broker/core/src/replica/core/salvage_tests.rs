@@ -137,3 +137,10 @@ fn every_committed_batch_is_kept_or_reported_and_no_other_appears() {
     }
     assert!(seen.iter().any(|(.., lacks_tail)| *lacks_tail), "{seen:?}");
 }
+
+#[test]
+fn copy_without_any_record_of_its_end_may_lack_its_tail() {
+    let disk = SimDisk::new(1);
+    disk.create_dir_all(&config(&disk, 1, 0).dir).unwrap();
+    assert!(salvage(&disk, 0).0.report().lacks_tail);
+}

@@ -27,7 +27,7 @@ use super::shared::Shared;
 use super::topics::TopicService;
 use super::{CallError, count};
 use crate::access::Principal;
-use crate::cluster::{DryRun, Node, QueueSettings, TopicPatterns, topic_config};
+use crate::cluster::{DryRun, Node, NodeId, QueueSettings, TopicPatterns, topic_config};
 use crate::error::{BrokerError, MirrorErrorKind};
 
 type Settings = BTreeMap<String, String>;
@@ -183,9 +183,33 @@ impl DryRunService {
             Some(Request::SetAuth(it)) => self.set_auth(principal, run, it.state()).await,
             Some(Request::TopicKey(key)) => topic_config::check_names(&[key]),
             Some(Request::QueueKey(key)) => QueueSettings::defaults("").check_key(&key),
+            Some(Request::RemoveNode(it)) => self.remove_node(principal, run, it.node_id).await,
+            Some(Request::ReassignPartition(it)) => self.reassign(principal, run, it).await,
             _ => Err(invalid("request", "is missing, or this version does not support it")),
         };
         Ok(checked?)
+    }
+
+    async fn remove_node(
+        &self,
+        principal: &Principal,
+        run: &mut Run,
+        node_id: NodeId,
+    ) -> Result<(), BrokerError> {
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
+        run.state.apply(&node, node.removal_command(node_id)?)
+    }
+
+    async fn reassign(
+        &self,
+        principal: &Principal,
+        run: &mut Run,
+        request: v1::ReassignPartitionRequest,
+    ) -> Result<(), BrokerError> {
+        let node = self.authorizer.authorize_on_cluster(principal).await?;
+        let v1::ReassignPartitionRequest { topic, partition, node_ids, replace_node_ids } = request;
+        let reassign = node.reassignment_command(&topic, partition, node_ids, replace_node_ids);
+        run.state.apply(&node, reassign.await?)
     }
 
     async fn create_mirror(

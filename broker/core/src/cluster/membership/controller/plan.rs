@@ -147,8 +147,8 @@ impl MoveQueue {
         if self.moves.is_empty() {
             return Vec::new();
         }
-        // At most `slots` moves run at once; a blocked move takes no slot. Background moves leave
-        // their slots to the others, so that balancing never delays a repair.
+        // A blocked move takes no slot. Background moves count all moves against `slots`, and the
+        // others only their own kind, so that balancing never delays a repair.
         let (mut running, mut foreground) = (0, 0);
         for partition in state.moving().filter(|it| state.wait_of(it).is_none()) {
             running += 1;

@@ -34,6 +34,15 @@ impl Session {
         }
     }
 
+    /// Like [`Self::confirm`], but with `--yes` prints the loss, which an interrupted command could
+    /// not report later.
+    pub(super) fn confirm_or_state(&self, loss: &str) -> Result<(), Failure> {
+        if self.yes {
+            notice(&format!("this {}", escape::line(loss)));
+        }
+        self.confirm(loss)
+    }
+
     /// Prints the `effect` of a command, for `--dry-run`.
     pub(super) fn preview(&self, effect: &str) -> Result<(), Failure> {
         let summary = format!("without --dry-run, this {}", escape::line(effect));

@@ -4,9 +4,10 @@
 
 pub(super) mod all;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
-use highwater_client::{Copies, Lost, RecoveryPlan, ReplicaCopy, UploadsChoice, escape};
+use highwater_client::{Admin, Copies, Lost, RecoveryPlan, ReplicaCopy, UploadsChoice, escape};
 use serde::Serialize;
 
 use super::Session;
@@ -214,9 +215,12 @@ pub(crate) async fn run(
         return Err(Failure::error(format!("cannot recover {name}: {obstacle}")));
     }
     if is_dry_run {
+        if !is_in_conflict(&copies) && has_leader(session, &admin, lost).await? {
+            return Err(Failure::usage(format!("cannot recover {name}: it has a leader")));
+        }
         return session.preview(&loss);
     }
-    session.confirm(&loss)?;
+    session.confirm_or_state(&loss)?;
     let recovered = admin.recover_with(lost, Some(from), choice).await;
     let mut recovered =
         recovered.map_err(|error| Failure::from(error).context(&format!("recovering {name}")))?;
@@ -239,6 +243,15 @@ pub(crate) async fn run(
         output::notice(LOST_EVENTS_HINT);
     }
     show(session, recovered.into())
+}
+
+async fn has_leader(session: &Session, admin: &Admin, lost: Lost<'_>) -> Result<bool, Failure> {
+    let Lost::Partition(topic, partition) = lost else {
+        let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
+        return Ok(cluster.metadata_leader.is_some());
+    };
+    let topic = session.with_timeout("looking up the topic", admin.get_topic(topic)).await?;
+    Ok(topic.partitions.iter().any(|it| it.partition == partition && it.offsets().is_some()))
 }
 
 /// Returns the confirmation prompt for a recovery of `name`, which belongs to `topics`.
@@ -306,7 +319,10 @@ fn caveat(copies: &Copies, from: u64) -> Option<String> {
             "acknowledged data may be lost, because the copy on node {from} is empty"
         ));
     }
-    let node = damaged.first()?.node;
+    // Beside a replica that is intact, a damaged copy is an older one.
+    let is_intact =
+        |node| readable.iter().any(|it| it.node == node && it.last_index > 0 && !it.is_set_aside);
+    let node = damaged.iter().find(|copy| !is_intact(copy.node))?.node;
     Some(format!("acknowledged data may be lost, because a copy on node {node} cannot be read"))
 }
 
@@ -318,7 +334,7 @@ fn rank(copy: &ReplicaCopy) -> (u64, u64) {
 /// Begins the confirmation prompt with the chosen copy.
 fn describe_choice(name: &str, from: u64, copies: &Copies) -> String {
     let chosen = usable(copies).find(|copy| copy.node == from);
-    let better: Vec<u64> = usable(copies)
+    let better: BTreeSet<u64> = usable(copies)
         .filter(|copy| chosen.is_none_or(|chosen| rank(copy) > rank(chosen)))
         .map(|copy| copy.node)
         .collect();
@@ -329,7 +345,7 @@ fn describe_choice(name: &str, from: u64, copies: &Copies) -> String {
         _ => format!("resets {name} to the copy on node {from}"),
     };
     if !better.is_empty() && !is_in_conflict(copies) {
-        text += &format!(", although node {} has more data", list(&better));
+        text += &format!(", although node {} has more data", list(&Vec::from_iter(better)));
     }
     text
 }

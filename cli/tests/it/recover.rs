@@ -36,6 +36,8 @@ fn one_command_recovers_every_partition_and_health_waits_for_their_replicas() {
     let refused = run("cluster remove-node 3 --dry-run");
     assert!(stderr(&refused).contains("would leave 2 nodes"), "{refused:?}");
     for invalid in [
+        "cluster recover orders -p 0 --from 1 --dry-run",
+        "cluster recover --metadata --from 1 --dry-run",
         "cluster recover orders",
         "cluster recover --all --metadata",
         "cluster recover --all --from 9",
@@ -53,6 +55,11 @@ fn one_command_recovers_every_partition_and_health_waits_for_their_replicas() {
     let recovered = recovered.as_array().expect("a list");
     assert!(
         recovered.len() >= 4 && recovered.iter().all(|it| it["recovered"] == true),
+        "{recovered:?}"
+    );
+    // The lost nodes may have had more.
+    assert!(
+        recovered.iter().all(|it| it.to_string().contains("loses any events")),
         "{recovered:?}"
     );
     assert_eq!(json("cluster recover --all -o json"), serde_json::json!([]));
@@ -183,7 +190,7 @@ fn one_command_recovers_deleted_directories_and_reports_their_events_as_lost() {
     // The second round deletes the replicas that the first has assigned.
     for _ in 0..2 {
         assert!(produce(dir.path(), &arguments("produce orders"), b"x\n").status.success());
-        assert_eq!(stdout(&run("cluster health --wait")), "healthy\n");
+        assert!(stdout(&run("cluster health --wait")).starts_with("healthy\n"));
         runtime.block_on(cluster.kill(0));
         for entry in std::fs::read_dir(data_dirs[0].join("groups")).expect("a directory") {
             let path = entry.expect("an entry").path();
@@ -198,13 +205,13 @@ fn one_command_recovers_deleted_directories_and_reports_their_events_as_lost() {
         }));
 
         let output = run("cluster recover --all --yes -o json");
-        assert!(output.status.success(), "{output:?}");
+        assert!(output.status.success() && stderr(&output).contains("loses any"), "{output:?}");
         let recovered: Vec<Value> = serde_json::from_slice(&output.stdout).expect("JSON");
         assert!(recovered.len() >= 16, "{recovered:?}");
         for row in recovered.iter().map(Value::to_string) {
-            assert!(row.contains("loses any events") || row.contains("may be lost"), "{row}");
+            assert!(row.contains("loses any events from offset 0"), "{row}");
         }
     }
-    assert_eq!(stdout(&run("cluster health --wait")), "healthy\n");
+    assert!(stdout(&run("cluster health --wait")).starts_with("healthy\n"));
     runtime.block_on(cluster.stop());
 }

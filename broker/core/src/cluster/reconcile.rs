@@ -198,7 +198,10 @@ impl Node {
             };
             if is_superseded {
                 all_removed &= self.remove_superseded_replica(partition).await;
-            } else if self.engine().get(group).is_none() && self.engine().lacks_directory(group) {
+            } else if self.engine().get(group).is_none()
+                && !self.engine().has_been_in_service(assigned)
+                && self.engine().lacks_directory(group)
+            {
                 // The directory is gone, so the old replica's failure does not apply to the new
                 // one.
                 self.inner.replicas.clear_out_of_service(group);

@@ -16,6 +16,7 @@ mod salvage;
 pub(super) mod set_aside;
 mod sources;
 pub(super) mod uploads;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -32,6 +33,7 @@ use self::copies::FoundCopies;
 use self::salvage::SalvagePlan;
 use self::uploads::plan::{RecoveryPlan, SurvivingCopy};
 use self::uploads::{Uploads, describe_plan};
+use self::voters::Voters;
 use super::metadata::Metadata;
 use super::node::Node;
 use super::out_of_service::OutOfService;
@@ -88,7 +90,8 @@ impl Node {
         if from != 0 && self.has_confirmed_leader(lost.group).await {
             // For its first ticks, a leader reports no follower as complete, so a healthy group
             // would look lost. Wait before listing the copies, which must be current.
-            let _ = self.check_quorum_with_retries(lost.group, &[]).await;
+            let since = self.inner.deps.clock.monotonic();
+            let _ = self.check_quorum_with_retries(lost.group, &[], since).await;
         }
         let (found, uploads) =
             futures::join!(FoundCopies::find(self, &lost), self.find_uploads(lost.group));
@@ -233,29 +236,14 @@ impl Node {
                 "the group has a leader and a majority of its replicas: nothing is lost".into(),
             ));
         }
-        let (voters, lost_nodes): (Vec<NodeId>, _) = match &lost.partition {
-            Some(partition) => {
-                (partition.replica_nodes().collect(), self.nodes_with_lost_replicas(partition))
-            }
-            None => {
-                let metadata = self.metadata();
-                (metadata.metadata_target().voters.into_values().collect(), Vec::new())
-            }
+        let voters = Voters::of(self, lost);
+        let is_usable = |copy: &&v1::ReplicaCopy| {
+            voters.includes(copy) && copy.damage.is_empty() && !copy.is_set_aside
         };
-        // Ignore empty copies, which were just created, and fenced ones from before a recovery.
-        let recovered_at = self.inner.fences.get(lost.group).leader_epoch;
-        let has_valid_copy = |node: &NodeId| {
-            copies.iter().any(|copy| {
-                copy.node_id == *node
-                    && copy.last_index > 0
-                    && copy.leader_epoch >= recovered_at
-                    && copy.damage.is_empty()
-                    && !copy.is_set_aside
-            })
-        };
-        let is_usable = |node: &NodeId| has_valid_copy(node) && !lost_nodes.contains(node);
-        let usable: Vec<NodeId> = voters.iter().copied().filter(is_usable).collect();
-        if usable.len() > voters.len() / 2 {
+        let mut usable: Vec<NodeId> =
+            copies.iter().filter(is_usable).map(|it| it.node_id).collect();
+        usable.sort_unstable();
+        if usable.len() > voters.count() / 2 {
             return Err(recovery_error(format!(
                 "the group has a majority of its replicas (on node {}) and will elect a leader; 'cluster health' shows what it is waiting for",
                 format_list(&usable)
@@ -456,13 +444,22 @@ impl Situation {
             Some(offsets) => uploads.verify(offsets).await,
             None => None,
         };
+        let complete_from = Voters::of(node, lost).complete_from(&candidates);
+        // Damaged metadata does not know its voters, but a single node has no others.
+        let is_alone = lost.partition.is_none() && lost.holders.len() == 1;
         let mut plans = BTreeMap::new();
         for (copy, history) in candidates {
             let (leader_epoch, end_offset) = (copy.leader_epoch, copy.end_offset.unsigned_abs());
             let surviving = SurvivingCopy { leader_epoch, end_offset, history };
             let mut plan = node.plan_recovery(lost.group, uploads, &surviving, choice).await;
             let history = &surviving.history;
-            match (&history.salvage, &lost.partition) {
+            // A conflict has its own description of what each side loses.
+            let may_lack_tail = conflict.is_none()
+                && !is_alone
+                && complete_from.is_none_or(|it| (leader_epoch, copy.last_index) < it);
+            let mut survey = history.salvage.clone();
+            survey.iter_mut().for_each(|it| it.lacks_tail |= may_lack_tail);
+            match (&survey, &lost.partition) {
                 (Some(survey), Some(_)) => {
                     // An abandoned history does not have this copy's records.
                     let is_same = plan.warnings.is_empty();
@@ -471,7 +468,17 @@ impl Situation {
                     salvage::amend_partition(&mut plan, survey, stored_to);
                 }
                 (Some(survey), None) => salvage::amend_metadata(&mut plan, survey),
+                (None, Some(_)) if may_lack_tail => plan.warn_of_lost_tail(),
                 (None, _) => {}
+            }
+            let given_up = node.metadata().log_history.truncated_since(lost.group, leader_epoch);
+            if let Some(offset) =
+                given_up.filter(|it| *it < end_offset && plan.continuation.is_none())
+            {
+                plan.unchanged_to = plan.unchanged_to.min(offset);
+                plan.warnings.push(format!(
+                    "brings back the events from offset {offset} on that an earlier recovery gave up"
+                ));
             }
             let remote_to = plan.salvage.as_ref().map_or(0, |salvage| salvage.remote_to);
             let relies_on = |it: &&Range<u64>| plan.continuation.is_some() || it.start < remote_to;

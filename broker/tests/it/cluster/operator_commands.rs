@@ -62,6 +62,19 @@ async fn only_copy_of_a_partition_cannot_be_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_that_has_just_died_does_not_count_towards_a_replacement() {
+    let nodes = Nodes::start(|_| {}).await;
+    let group = create_in_small_segments(&nodes, 3).await;
+    publish(&nodes, 0..5).await;
+    let leader = nodes.leader(group).await;
+    until("the next step being safe", || async { check(&nodes, leader, 0).await.is_safe }).await;
+    nodes.broker((leader + 1) % 3).abandon();
+    let why = reassign(&nodes, leader, &[], &[leader as u64 + 1]).await.unwrap_err();
+    assert!(why.contains("still needs its replica"), "{why}");
+    publish(&nodes, 5..6).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replicas_are_replaced_one_at_a_time_without_data_loss() {
     let nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use highwater_client::{Client, FetchOptions, Start};
 use highwater_testing::free_address;
@@ -118,11 +118,13 @@ impl Process {
     pub(crate) fn pause(&self) {
         self.signal("-STOP");
         // The other threads keep running until the one that got the signal is scheduled.
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while self.has_active_thread() {
-            assert!(Instant::now() < deadline, "the node does not stop");
+        for _ in 0..60_000 {
+            if !self.has_active_thread() {
+                return;
+            }
             std::thread::sleep(Duration::from_millis(1));
         }
+        panic!("the node does not stop");
     }
 
     /// Always false without Linux's `/proc`.

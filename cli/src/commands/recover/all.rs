@@ -27,6 +27,8 @@ const METADATA_LEADER_WAIT: Duration = Duration::from_secs(5);
 const REJOIN_WAIT: Duration = Duration::from_secs(60);
 
 const CONCURRENT_REQUESTS_MAX: usize = 16;
+/// The most partitions whose losses the prompt describes.
+const DESCRIBED_MAX: usize = 8;
 
 /// The plan for one partition, and then its outcome.
 #[derive(Debug, Serialize)]
@@ -202,7 +204,7 @@ pub(crate) async fn run(
         if dry_run {
             output::notice(&format!("without --dry-run, this {loss}"));
         } else {
-            session.confirm(&loss)?;
+            session.confirm_or_state(&loss)?;
             tokio::select! {
                 () = execute(admin, &mut recoveries, choice) => {}
                 () = loss_of_metadata(session, admin) => {
@@ -328,7 +330,7 @@ async fn recover_metadata(
         };
         return Err(problem.hint(format!("without --dry-run, this first {loss}")));
     }
-    session.confirm(&loss)?;
+    session.confirm_or_state(&loss)?;
     let recovered = admin.recover_with(Lost::Metadata, Some(node), choice).await;
     recovered.map_err(|error| Failure::from(error).context(&format!("recovering {METADATA}")))?;
     output::notice(&format!("{METADATA} was recovered from node {node}"));
@@ -446,7 +448,8 @@ fn describe(recoveries: &[Recovery]) -> Option<String> {
     let planned = || recoveries.iter().filter(|it| it.is_planned());
     let topics: Vec<&str> = planned().map(|it| it.topic.as_str()).collect();
     let silent: BTreeSet<u64> = planned().flat_map(|it| &it.silent_nodes).copied().collect();
-    let caveat = match planned().filter(|it| it.warning.is_some()).count() {
+    // Older brokers describe fewer losses.
+    let caveat = match planned().filter(|it| it.warning.is_some() && it.losses.is_empty()).count() {
         0 => String::new(),
         warnings => format!("; {warnings} may lack acknowledged events"),
     };
@@ -454,9 +457,15 @@ fn describe(recoveries: &[Recovery]) -> Option<String> {
         0 => String::new(),
         continued => format!(", with the object store for {continued}"),
     };
-    for Recovery { topic, partition, losses, alternative, .. } in planned() {
+    let mut described = planned().filter(|it| !it.losses.is_empty() || it.alternative.is_some());
+    for Recovery { topic, partition, losses, alternative, .. } in
+        described.by_ref().take(DESCRIBED_MAX)
+    {
         uploads.extend(losses.iter().map(|it| format!("; {topic}/{partition} {it}")));
         uploads.extend(alternative.iter().map(|it| format!(" ({it})")));
+    }
+    if let more @ 1.. = described.count() {
+        uploads += &format!("; --dry-run lists what {} may lose", count(more, "more partition"));
     }
     let empty = match planned().filter(|it| it.end_offset == Some(0)).count() {
         0 => String::new(),

@@ -245,8 +245,10 @@ impl Node {
         self.check_destination(&holders, &nodes, &replace)?;
         self.check_room(partition_view, &nodes).await?;
         self.check_room_in_place(partition_view, &replace).await?;
+        let since = self.inner.deps.clock.monotonic();
         if !replace.is_empty()
-            && let Err(why) = self.check_quorum_with_retries(partition_view.group, &replace).await
+            && let Err(why) =
+                self.check_quorum_with_retries(partition_view.group, &replace, since).await
         {
             return Err(BrokerError::InvalidArgument {
                 field: "replace_node_ids".into(),
@@ -268,16 +270,24 @@ impl Node {
     }
 
     /// Retries the quorum check briefly, because follower progress is unknown during an election
-    /// and just after a group is created.
+    /// and just after a group is created. Only nodes that have sent a message `since` that monotonic
+    /// time count, because one that has just died still passes for alive.
     pub(crate) async fn check_quorum_with_retries(
         &self,
         group: GroupId,
         replace: &[NodeId],
+        since: Duration,
     ) -> Result<(), String> {
         let clock = &self.inner.deps.clock;
         let until = clock.monotonic() + QUORUM_CHECK_TIMEOUT;
         loop {
-            let checked = self.check_quorum_without(group, replace).await;
+            let (view, waited) = (self.shared_view(), clock.monotonic().saturating_sub(since));
+            let is_silent =
+                |it: &NodeId| *it != self.id() && !self.inner.peers.was_seen_within(*it, waited);
+            let without = Vec::from_iter(
+                view.nodes.keys().copied().filter(is_silent).chain(replace.iter().copied()),
+            );
+            let checked = self.check_quorum_without(group, &without).await;
             if checked.is_ok() || clock.monotonic() >= until {
                 return checked;
             }

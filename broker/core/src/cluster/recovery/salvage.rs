@@ -56,6 +56,9 @@ pub(super) fn amend_partition(plan: &mut RecoveryPlan, survey: &SalvageSurvey, s
     if plan.continuation.is_some() {
         // The store replaces the whole log.
         plan.salvage = Some(SalvagePlan::default());
+        if survey.lacks_tail {
+            plan.warn_of_lost_tail();
+        }
         return;
     }
     let remote_to = wanted_from_store(survey, stored_to);
@@ -76,9 +79,9 @@ pub(super) fn amend_partition(plan: &mut RecoveryPlan, survey: &SalvageSurvey, s
         warnings.push(format!("withholds the transactions at {offsets}, whose outcome is lost"));
     }
     if survey.lacks_tail {
-        let end = plan.end_offset;
-        warnings.push(format!("loses any events from offset {end} on, and reuses their offsets"));
+        plan.warn_of_lost_tail();
     }
+    let warnings = &mut plan.warnings;
     if warnings.len() > before {
         warnings.extend(unread_warning(survey));
     }

@@ -76,10 +76,11 @@ impl SetAsideCopies<'_> {
             return Err(invalid("directories", why));
         }
         copies.retain(|(_, directory)| directories.is_empty() || directories.contains(directory));
+        let since = node.inner.deps.clock.monotonic();
         node.confirm_metadata().await?;
         for (group, directory) in &copies {
             let exists = node.metadata().topics.partition(*group).is_some();
-            if exists && let Err(why) = node.check_quorum_with_retries(*group, &[]).await {
+            if exists && let Err(why) = node.check_quorum_with_retries(*group, &[], since).await {
                 let why = format!("a recovery may need the copy in {directory}: {why}");
                 return Err(invalid("directories", why));
             }

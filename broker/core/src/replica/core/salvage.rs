@@ -116,11 +116,10 @@ impl Salvage {
             ..ReplicaState::default()
         });
         let floor = durable_floor(saved, &state);
-        let durable_index = match floor.committed.max(floor.promised.map_or(0, |it| it.index)) {
-            // Nothing shows how far the log reached, so any tail may be missing.
-            0 => u64::MAX,
-            index => index,
-        };
+        let recorded = floor.committed.max(floor.promised.map_or(0, |it| it.index));
+        // That position lags the log, so it proves nothing about a log that is gone altogether.
+        let durable_index =
+            if recorded == 0 || log.start().is_none() { u64::MAX } else { recorded };
         let mut checkpoints = Vec::new();
         for index in files.checkpoints()? {
             checkpoints.extend(files.load_checkpoint(index)?.filter(|it| it.index == index));

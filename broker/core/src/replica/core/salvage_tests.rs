@@ -139,9 +139,11 @@ fn every_committed_batch_is_kept_or_reported_and_no_other_appears() {
 }
 
 #[test]
-fn copy_without_any_record_of_its_end_may_lack_its_tail() {
+fn copy_without_a_log_may_lack_its_tail() {
     let disk = Group::with_size(1, 0).members[&1].disk.fork(1);
     let dir = config(&disk, 1, 0).dir;
     disk.list(&dir).unwrap().iter().for_each(|name| disk.remove_file(&dir.join(name)).unwrap());
-    assert!(salvage(&disk, 0).0.report().lacks_tail);
+    for commit in [0, 1] {
+        assert!(salvage(&disk, commit).0.report().lacks_tail, "{commit}");
+    }
 }

@@ -52,8 +52,13 @@ impl Engine {
             None if self.lacks_directory(group) => Ok(false),
             // The replica ID is lost. The directory can belong to the assigned replica only if the
             // journal shows that replica to have been in service.
-            None => Ok(self.inner.journal.lock().get(joined_key(assigned)).is_none()),
+            None => Ok(!self.has_been_in_service(assigned)),
         }
+    }
+
+    /// Returns whether a replica that joined its group has ever run on this node.
+    pub(crate) fn has_been_in_service(&self, replica: u64) -> bool {
+        self.inner.journal.lock().get(joined_key(replica)).is_some()
     }
 
     /// Returns whether a group is known to have no directory on this node.

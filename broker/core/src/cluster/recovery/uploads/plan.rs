@@ -120,6 +120,12 @@ impl SurvivingCopy {
 }
 
 impl RecoveryPlan {
+    pub(in crate::cluster::recovery) fn warn_of_lost_tail(&mut self) {
+        let end = self.end_offset;
+        self.warnings
+            .push(format!("loses any events from offset {end} on, and reuses their offsets"));
+    }
+
     /// Returns the plan for a partition without uploads.
     pub fn from_copy(copy: &SurvivingCopy) -> Self {
         Self { end_offset: copy.end_offset, unchanged_to: copy.end_offset, ..Self::default() }

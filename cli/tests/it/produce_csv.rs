@@ -79,6 +79,7 @@ fn chosen_reading_is_reported() {
         ),
         ("", "a\nx;y\nz\n", r#"{"a":"z"}"#, "1 column: 'a'"),
         ("", "a,b\n1,2\n3\n", r#"{"a":"3","b":""}"#, "1 row had too few cells, first on line 3"),
+        ("", "a,b\n1,2,\n3,4,\n", r#"{"a":"3","b":"4"}"#, "2 columns"),
         ("--no-header", "1,2\n3,4\n", r#"{"column1":"3","column2":"4"}"#, "no header"),
         ("--columns a,b", "1,2\n3,4\n", r#"{"a":"3","b":"4"}"#, "no header"),
         ("--has-header", "1,2\n3,4\n5,6\n", r#"{"1":"5","2":"6"}"#, "a header on line 1"),
@@ -170,7 +171,7 @@ fn types_come_from_the_options_or_the_schema() {
 #[test]
 fn invalid_file_is_rejected_with_its_line() {
     let cluster = &start();
-    let cases: [(&str, &[u8], &str); 23] = [
+    let cases: [(&str, &[u8], &str); 24] = [
         ("", b"a,b\n1,2,3\n", "line 2 has 3 cells, but the header on line 1 has 2"),
         ("--transaction t", b"a,b\r\n\"1\r\n\",2\r\n3,4,5", "line 4 has 3 cells,"),
         ("", b"a, a\n1,2\n", "two columns named 'a'"),
@@ -184,6 +185,7 @@ fn invalid_file_is_rejected_with_its_line() {
         ("", b"Report,\na,b\n1,2\n", "column 2, which has no name"),
         ("", b"a,b\na,b\n", "line 2 repeats the header"),
         ("", b"a;b,c\n1;2,5\n", "can be ',' or ';'"),
+        ("", b"Name;Preis, EUR;Notiz\nTee;4,50\nKanne;12,00;neu\n", "can be ',' or ';'"),
         ("--column-type a=number", b"a\n007\n", "line 2, column 'a': expected a number"),
         ("", b"Name, Vorname;Betrag, EUR\nMeier, Anna;4,50\n", "can be ',' or ';'"),
         ("", b"1,2027-01-03,4.50\n2,2027-01-14,12.00\n", "line 1 looks like data"),

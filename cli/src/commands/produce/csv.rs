@@ -93,14 +93,20 @@ impl<'a> CsvReader<'a> {
         }
         let is_header =
             first_row::is_header(&first, self.sample.iter().flatten().next(), self.args)?;
-        let (line, names) =
+        let (line, mut names) =
             (is_header.then_some(first.line), first_row::names(&first, is_header, self.args));
-        let mut header = Header::new(line, &names, self.args, self.encoding.as_ref())?;
+        // Some programs end every row but the header with a separator.
+        let has_extra_cell = |row: &Row| row.cells.get(names.len()..).is_some_and(|it| it == [""]);
+        if self.sample.len() > 1 && self.sample.iter().flatten().all(has_extra_cell) {
+            names.push(String::new());
+        }
+        let mut header =
+            Header::new(line, &names, rows.separator(), self.args, self.encoding.as_ref())?;
         if !is_header {
             self.sample.push_front(Ok(first));
         }
         let sample = Vec::from_iter(self.sample.iter().flatten());
-        header.detect_decimal_separator(&sample, rows.separator());
+        header.detect_decimal_separator(&sample);
         notice(&format!("reading CSV: {}", header.describe(rows.separator())));
         Ok(Some(header))
     }
@@ -129,7 +135,7 @@ impl<'a> CsvReader<'a> {
             Some(row) => Some(row?),
             None => self.read_row().await?,
         };
-        let Some((header, row)) = self.header.as_ref().zip(row) else { return Ok(None) };
+        let Some((header, row)) = self.header.as_mut().zip(row) else { return Ok(None) };
         let (line, is_short) = (row.line, row.cells.len() < header.width());
         self.line = Some(line);
         let record = header.record(row)?;

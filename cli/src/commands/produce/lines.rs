@@ -62,7 +62,7 @@ impl LineReader {
         }
         if self.lines.has_cr_line_endings() {
             notice(
-                "the input has carriage returns and no line feed, and was written as one event: if they are line endings, pipe it through tr '\\r' '\\n'",
+                "the input has carriage returns and no line feed, so it is one event: if they are line endings, pipe it through tr '\\r' '\\n'",
             );
         }
         if self.lines.embedded_boms() > 0 {

@@ -10,11 +10,15 @@ enum Shape {
     Text,
     Number,
     Date,
+    Boolean,
 }
 
 impl Shape {
     fn of(cell: &str) -> Option<Self> {
         let text = Some(cell.trim()).filter(|text| !text.is_empty())?;
+        if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") {
+            return Some(Self::Boolean);
+        }
         // Signs, currencies and `%` surround numbers.
         let unsigned = text.trim_matches(|it: char| !it.is_alphanumeric());
         let consists_of = |marks: &str| {
@@ -46,10 +50,14 @@ pub(super) fn is_header(
         .hint("if it is data, add --columns NAME,... or --no-header; otherwise, add --has-header"))
 }
 
-/// Whether a row has numbers or dates, and has them wherever the next row does.
+/// Whether a row has numbers, dates or booleans, and has them wherever the next row does.
 fn looks_like_data(cells: &[String], next: Option<&[String]>) -> bool {
-    // Statistics often have a column for each year.
     let is_year = |cell: &str| cell.trim().parse().is_ok_and(|it: u32| (1900..=2100).contains(&it));
+    // Statistics often have a column for each of several years, with other numbers below.
+    let years = (0..cells.len()).filter(|index| is_year(&cells[*index]));
+    let has_year_below =
+        |index: usize| next.and_then(|it| it.get(index)).is_some_and(|it| is_year(it));
+    let names_years = years.clone().count() > 1 && !years.clone().any(has_year_below);
     let mut has_value = false;
     for (index, cell) in cells.iter().enumerate() {
         let below = next.and_then(|next| Shape::of(next.get(index)?));
@@ -57,7 +65,7 @@ fn looks_like_data(cells: &[String], next: Option<&[String]>) -> bool {
             (None, _) | (Some(Shape::Text), None | Some(Shape::Text)) => {}
             (Some(_), Some(Shape::Text)) => {}
             (Some(shape), Some(below)) if shape != below => return false,
-            (Some(_), _) => has_value |= !is_year(cell),
+            (Some(_), _) => has_value |= !(names_years && is_year(cell)),
         }
     }
     has_value
@@ -84,6 +92,10 @@ mod tests {
             ("1;Ada;", Some("2;Bob;Paris"), true),
             ("Ada;-4.5", None, true),
             ("Tea;$4.50;12 %", Some("Cup;3,20 €;7%"), true),
+            ("2001;Ada;1990", Some("2002;Bob;1985"), true),
+            ("2001;Ada", Some("17;Bob"), true),
+            ("Ada;true", Some("Bob;FALSE"), true),
+            ("name;active", Some("Bob;false"), false),
             ("#;%", Some("1;7%"), false),
             ("id;name", Some("1;Ada"), false),
             ("id;name", None, false),

@@ -7,7 +7,7 @@ use highwater_client::Record;
 use serde_json::Value;
 
 use super::cells::{CellFormat, SchemaFields};
-use super::numbers;
+use super::numbers::Decimals;
 use super::rows::Row;
 use crate::args::{ColumnType, CsvArgs, DecimalSeparator};
 use crate::commands::produce::encoding::Encoding;
@@ -24,10 +24,7 @@ pub(super) struct Header {
     line: Option<u64>,
     columns: Vec<Column>,
     key_column: Option<usize>,
-    /// `None` if each number must show it.
-    decimal_separator: Option<DecimalSeparator>,
-    /// Whether commas separate the columns. Locales with decimal commas do not write such files.
-    has_comma_separator: bool,
+    decimals: Decimals,
 }
 
 struct Column {
@@ -50,6 +47,7 @@ impl Header {
     pub(super) fn new(
         line: Option<u64>,
         cells: &[String],
+        separator: u8,
         args: &CsvArgs,
         encoding: Option<&Encoding>,
     ) -> Result<Self, Failure> {
@@ -76,18 +74,16 @@ impl Header {
             columns[find(&names, name, "--column-type")?].format.set_type(*column_type);
         }
         let key_column = args.key_column.as_ref().map(|name| find(&names, name, "--key-column"));
-        let (key_column, decimal_separator) = (key_column.transpose()?, args.decimal_separator);
-        Ok(Self { line, columns, key_column, decimal_separator, has_comma_separator: false })
+        let decimals = Decimals::new(args.decimal_separator, separator == b',' && names.len() > 1);
+        Ok(Self { line, columns, key_column: key_column.transpose()?, decimals })
     }
 
     /// Takes the decimal separator from the first number in `rows` that shows it, unless the user
     /// has chosen one.
-    pub(super) fn detect_decimal_separator(&mut self, rows: &[&Row], separator: u8) {
+    pub(super) fn detect_decimal_separator(&mut self, rows: &[&Row]) {
         let cells = rows.iter().flat_map(|row| self.columns.iter().zip(&row.cells));
-        let mut cells = cells.filter(|(column, _)| column.format.has_numbers);
-        let detected = cells.find_map(|(_, cell)| numbers::separator_of(cell.trim()));
-        self.decimal_separator = self.decimal_separator.or(detected);
-        self.has_comma_separator = separator == b',' && self.width() > 1;
+        let numbers = cells.filter(|(column, _)| column.format.has_numbers);
+        numbers.for_each(|(_, cell)| self.decimals.learn(cell.trim()));
     }
 
     pub(super) fn has_row(&self) -> bool {
@@ -108,7 +104,7 @@ impl Header {
             ColumnType::String | ColumnType::Number => format!("'{name}'"),
         });
         let names = Vec::from_iter(names);
-        let commas = match self.decimal_separator {
+        let commas = match self.decimals.known() {
             Some(DecimalSeparator::Comma) => ", decimal commas",
             _ => "",
         };
@@ -124,15 +120,14 @@ impl Header {
 
     /// Converts a row to an object whose members are in the order of the columns. Cells that are
     /// missing at its end are empty.
-    pub(super) fn record(&self, Row { line, mut cells }: Row) -> Result<Record, Failure> {
+    pub(super) fn record(&mut self, Row { line, mut cells }: Row) -> Result<Record, Failure> {
         cells.resize(cells.len().max(self.width()), String::new());
         self.check_shape(line, &cells)?;
         let mut json = String::from("{");
         let named =
             self.columns.iter().zip(&cells).filter(|(column, cell)| !column.is_unused(cell));
         for (Column { name, quoted_name, format, .. }, cell) in named {
-            let has_point = self.has_comma_separator && !cell.contains(',');
-            let separator = self.decimal_separator.or(has_point.then_some(DecimalSeparator::Point));
+            let separator = format.has_numbers.then(|| self.decimals.choose(cell.trim())).flatten();
             let value = format.to_json(cell, separator).map_err(|expected| {
                 Failure::usage(format!("line {line}, column '{name}': expected {expected}"))
             })?;
@@ -156,7 +151,7 @@ impl Header {
             let failure =
                 Failure::usage(format!("line {line} has {} cells, but {limit}", cells.len()));
             return Err(match width {
-                1 => failure.hint(format!(
+                1 if self.has_row() => failure.hint(format!(
                     "{HEADER_HINT}; for a single column, choose a --separator that no cell has"
                 )),
                 _ => {

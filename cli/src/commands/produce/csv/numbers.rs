@@ -10,8 +10,44 @@ pub(super) const AMBIGUOUS: &str =
 /// What locales put between groups of three digits, apart from the other separator.
 const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
 
+/// The decimal separator of a file, which is the same for all its numbers.
+pub(super) struct Decimals {
+    known: Option<DecimalSeparator>,
+    /// Whether commas separate the columns. Locales with decimal commas do not write such files.
+    suggests_point: bool,
+    /// Whether a number was read with a decimal point for that reason alone.
+    has_assumed_point: bool,
+}
+
+impl Decimals {
+    pub(super) fn new(chosen: Option<DecimalSeparator>, has_comma_separator: bool) -> Self {
+        Self { known: chosen, suggests_point: has_comma_separator, has_assumed_point: false }
+    }
+
+    pub(super) fn known(&self) -> Option<DecimalSeparator> {
+        self.known
+    }
+
+    /// Adopts the separator of the first number that shows one, unless earlier ones had another.
+    pub(super) fn learn(&mut self, number: &str) {
+        let unless_assumed =
+            |shown| if self.has_assumed_point { DecimalSeparator::Point } else { shown };
+        self.known = self.known.or_else(|| separator_of(number).map(unless_assumed));
+    }
+
+    /// Returns the separator with which to read the next number.
+    pub(super) fn choose(&mut self, number: &str) -> Option<DecimalSeparator> {
+        self.learn(number);
+        if self.known.is_some() || !self.suggests_point || number.contains(',') {
+            return self.known;
+        }
+        self.has_assumed_point |= number.contains('.');
+        Some(DecimalSeparator::Point)
+    }
+}
+
 /// Returns the separator of a number that shows it beyond doubt.
-pub(super) fn separator_of(text: &str) -> Option<DecimalSeparator> {
+fn separator_of(text: &str) -> Option<DecimalSeparator> {
     if !text.contains([',', '.']) || is_ambiguous(text) {
         return None;
     }
@@ -76,6 +112,19 @@ fn is_json(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn numbers_of_one_file_are_never_read_with_different_separators() {
+        let read = |has_comma_separator, numbers: [&str; 2]| {
+            let mut decimals = Decimals::new(None, has_comma_separator);
+            numbers.map(|it| to_json(it, decimals.choose(it)).unwrap_or("error".into()))
+        };
+        assert_eq!(read(true, ["1.250", "4,50"]), ["1.250", "error"]);
+        assert_eq!(read(true, ["1.250", "1,250"]), ["1.250", "error"]);
+        assert_eq!(read(true, ["4,50", "1.250"]), ["4.50", "1250"]);
+        assert_eq!(read(true, ["7", "4,50"]), ["7", "4.50"]);
+        assert_eq!(read(false, ["4.50", "4,50"]), ["4.50", "error"]);
+    }
 
     #[test]
     fn number_is_read_only_as_its_separator_allows() {

@@ -21,6 +21,8 @@ struct Fit {
     row_cells: usize,
     /// Wins over a single column, so that a broken quote is reported, not read as part of a name.
     is_invalid: bool,
+    /// Whether no row has more cells than the first. Shorter ones are allowed.
+    is_accepted: bool,
 }
 
 /// Returns the rows of the input that starts with `head`, or `None` if that needs more input.
@@ -43,8 +45,12 @@ pub(super) fn open(head: &[u8], is_end: bool, chosen: Option<u8>) -> Result<Opti
         fits.push((fit, separator));
     }
     fits.sort_by_key(|(fit, _)| Reverse(*fit));
-    let ((best_fit, best), (second_fit, second)) = (fits[0], fits[1]);
-    if best_fit.full_rows > 0 && best_fit.full_rows == second_fit.full_rows {
+    let (best_fit, best) = fits[0];
+    // A reading with more columns may have fewer full rows only because some are short.
+    let is_wider = |fit: &Fit| fit.is_accepted && fit.header_cells > best_fit.header_cells;
+    let also_fits =
+        |fit: &Fit| fit.full_rows > 0 && (fit.full_rows == best_fit.full_rows || is_wider(fit));
+    if let Some(&(_, second)) = fits[1..].iter().find(|(fit, _)| also_fits(fit)) {
         let [best, second] = [best.min(second), best.max(second)].map(u8::escape_ascii);
         return Err(Failure::usage(format!("the separator can be '{best}' or '{second}'"))
             .hint(format!("choose one, as in --separator '{second}'")));
@@ -77,5 +83,6 @@ fn fit(mut rows: Rows, may_wait: bool) -> Option<Fit> {
     let full_rows = counts.iter().filter(|it| header_cells > 1 && **it == header_cells).count();
     counts.sort_unstable();
     let row_cells = counts.get(counts.len().saturating_sub(1) / 2).copied().unwrap_or(1);
-    Some(Fit { full_rows, header_cells, row_cells, is_invalid })
+    let is_accepted = counts.last().is_none_or(|longest| *longest <= header_cells);
+    Some(Fit { full_rows, header_cells, row_cells, is_invalid, is_accepted })
 }

@@ -73,13 +73,15 @@ fn warn_of_lost_events(lost: &LostEvents) {
     }
 }
 
+/// Completes when an address has led to another cluster than the earlier ones.
+static OTHER_CLUSTER: Once = Once::new();
+
 /// Prints the first notice of each kind, since a command may use several clients.
 fn print_routing_notice(notice: &RoutingNotice) {
     static FORWARDING: Once = Once::new();
-    static OTHER: Once = Once::new();
     let (printed, label) = match notice {
         RoutingNotice::Forwarding { .. } => (&FORWARDING, "note"),
-        _ => (&OTHER, "warning"),
+        _ => (&OTHER_CLUSTER, "warning"),
     };
     printed.call_once(|| output::notice(&format!("{label}: {notice}")));
 }
@@ -149,6 +151,11 @@ impl Session {
 
     async fn connect_with(&self, builder: ClientBuilder) -> Result<Client, Failure> {
         let error = match builder.connect().await {
+            // Connecting asks every address that is not one of the cluster's own.
+            Ok(_) if OTHER_CLUSTER.is_completed() => {
+                let message = format!("{} lead to different clusters", self.profile.servers);
+                return Err(Failure::usage(message).hint("list only the nodes of one cluster"));
+            }
             Ok(client) => return Ok(client),
             Err(error) => error,
         };
@@ -166,7 +173,10 @@ impl Session {
     }
 
     fn connect_failure(&self, error: ConnectError) -> Failure {
-        let failure = Failure::from(error);
+        let mut failure = Failure::from(error);
+        if !matches!(self.source, Source::ServerOption | Source::Loopback) {
+            failure = failure.and_hint(format!("tried {} ({})", self.profile.servers, self.source));
+        }
         // A broker that requires a client certificate closes the connection without giving a
         // reason.
         match self.profile.lacks_client_certificate() && failure.has_reason(reason::CONNECTION) {

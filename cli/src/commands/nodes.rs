@@ -60,12 +60,12 @@ fn removal(node: u64) -> String {
 
 pub(crate) async fn preview_removal(session: &Session, node: u64) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
-    let known =
-        cluster.nodes.iter().find(|known| known.id == node).ok_or_else(|| not_a_member(node))?;
     let mut change = DryRun::default();
     change.remove_node(node);
     check_cluster_change(session, &admin, change, &format!("removing node {node}")).await?;
+    let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
+    let known =
+        cluster.nodes.iter().find(|known| known.id == node).ok_or_else(|| not_a_member(node))?;
     session.preview(&format!(
         "{}; it has {}",
         removal(node),

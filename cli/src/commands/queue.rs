@@ -188,6 +188,9 @@ async fn alter(
         return Err(Failure::usage("no setting was given")
             .hint("'broker-cli queue alter --help' lists them"));
     }
+    for (key, value) in set.iter().filter(|(key, _)| unset.contains(key)) {
+        notice(&format!("warning: '{key}' is both set and unset; using '{value}'"));
+    }
     let changes_filter = set.iter().map(|(key, _)| key).chain(&unset).any(|key| key == "filter");
     if discards_waiting && !changes_filter {
         return Err(Failure::usage("--discard-waiting applies only to a filter")
@@ -197,7 +200,10 @@ async fn alter(
     let update = QueueUpdate::preview(session, &admin, name, set, unset, discards_waiting).await?;
     if is_dry_run {
         update.validate(session, &admin).await?;
-        let effects = [vec![format!("changes queue '{name}'")], update.report()].concat();
+        let (change, mut effects) = (format!("changes queue '{name}'"), update.report());
+        if !effects.iter().any(|effect| effect.starts_with(&change)) {
+            effects.insert(0, change);
+        }
         return session.preview(&effects.join(", and "));
     }
     update.confirm(session)?;

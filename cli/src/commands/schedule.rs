@@ -103,7 +103,14 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
         Schedule::Cancel { id: Some(id), dry_run: true, .. } => {
             let found =
                 session.with_timeout("reading the schedule", admin.get_schedule(&id)).await?;
-            show_selection(session, &[found])
+            let ended = |reason, state| {
+                Failure::from_reason(reason, format!("schedule '{id}' was already {state}"))
+            };
+            match found.state() {
+                ScheduleState::Cancelled => Err(ended(reason::UNKNOWN_SCHEDULE, "cancelled")),
+                ScheduleState::Published => Err(ended(reason::TOO_LATE, "published")),
+                _ => show_selection(session, &[found]),
+            }
         }
         Schedule::Cancel { id: Some(id), .. } => {
             let cancelled = admin.cancel_schedule(&id);

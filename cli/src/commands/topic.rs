@@ -58,6 +58,7 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
                 session
                     .with_timeout(&context, admin.plan_replication_factor(&name, factor))
                     .await?;
+                warn_if_two_replicas(&format!("topic {name}"), factor as usize);
             }
             if dry_run {
                 let partitions = partitions.unwrap_or(0);
@@ -84,7 +85,6 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
                     );
                     topic = None;
                 }
-                warn_if_two_replicas(&format!("topic {name}"), factor as usize);
             }
             let topic = match topic {
                 Some(topic) => topic,

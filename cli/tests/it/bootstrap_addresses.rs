@@ -203,3 +203,15 @@ async fn certificate_must_match_the_address_in_use() {
     ports[0].reset(Vec::new());
     client.admin().cluster_info().await.unwrap_err();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn addresses_of_two_clusters_are_rejected() {
+    let (one, other) = tokio::join!(Nodes::start(1, |_, _| {}), Nodes::start(1, |_, _| {}));
+    let servers = format!("{},{}", one.addresses()[0], other.addresses()[0]);
+    // An address that is slow to respond is not compared.
+    until("the rejection", || async {
+        let output = cli(&one, &servers, "60s", &["topic", "list"]);
+        output.status.code() == Some(2) && stderr(&output).contains("lead to different clusters")
+    })
+    .await;
+}

@@ -175,6 +175,8 @@ fn schedules_of_a_topic_or_prefix_are_counted_and_then_cancelled() {
     assert_eq!(stderr(&cancel(&["-y", "--topic", "orders"])), "cancelled 1 schedule\n");
     assert_eq!(listed(&cluster, &[]), ["other"]);
     assert_eq!(stderr(&cancel(&["other"])), "cancelled schedule 'other'\n");
+    assert_eq!(cancel(&["other", "--dry-run"]).status.code(), Some(3));
+    assert!(stderr(&cancel(&["-y", "--created-by", "shpo"])).contains("check the name"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -112,6 +112,12 @@ class SubscriptionTest(Case):
         self.history.close(1, is_clean=True)
         self.assert_history("settlements were never reported (1): c@0:2")
 
+    def test_acknowledgement_that_crosses_the_loss_of_its_lock(self):
+        self.handle(RA, report="lost")
+        self.history.confirm(0, "receipt-1", self.now)
+        self.handle_all(RB, RC)
+        self.assert_history()
+
     def test_receipt_that_is_reported_twice(self):
         self.handle_all(*LOG)
         self.history.confirm(0, "receipt-1", self.now)

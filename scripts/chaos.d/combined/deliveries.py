@@ -58,6 +58,8 @@ class Settlement:
     outcome: Outcome
     # Whether the event was known to be finished when it was delivered.
     is_probe: bool
+    # Whether its receipt was reported as lost. That may be about its lock, which ended first.
+    is_lost: bool = False
 
 
 class Subscription:
@@ -97,7 +99,7 @@ class Subscription:
         """A stream that ends cleanly has reported every settlement."""
         del self.opened_at[stream]
         for it in self.pending.pop(stream).values():
-            if is_clean:
+            if is_clean and not it.is_lost:
                 self.findings.add("settlements were never reported", it.record)
 
     def deliver(self, stream: int, record: Record, now: float) -> None:
@@ -145,7 +147,8 @@ class Subscription:
             self.confirmed_rejections.add(event)
 
     def lose(self, stream: int, receipt: str) -> None:
-        self.pending[stream].pop(receipt, None)
+        if settlement := self.pending[stream].get(receipt):
+            settlement.is_lost = True
 
     def rewind(
         self, log: Sequence[Record], kept_until: float, lost_from: float

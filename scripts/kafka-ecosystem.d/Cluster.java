@@ -43,6 +43,8 @@ final class Cluster {
 
     void createTopic(String topic, int partitions, int replicas, Map<String, String> settings) throws Exception {
         admin.createTopics(List.of(new NewTopic(topic, partitions, (short) replicas).configs(settings))).all().get();
+        // Kafka's controller responds before its brokers know the topic.
+        Wait.require("topic " + topic + " exists", () -> hasTopics(List.of(topic)));
     }
 
     boolean hasTopics(Collection<String> topics) throws Exception {

@@ -215,3 +215,36 @@ fn one_command_recovers_deleted_directories_and_reports_their_events_as_lost() {
     assert!(stdout(&run("cluster health --wait")).starts_with("healthy\n"));
     runtime.block_on(cluster.stop());
 }
+
+#[test]
+fn copy_that_an_earlier_recovery_gave_up_returns_with_a_warning() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let dir = tempfile::tempdir().expect("a directory");
+    let (cluster, data_dirs) = runtime.block_on(start_with_dirs(1));
+    runtime.block_on(cluster.create_topic("orders", 1));
+    let servers = cluster.servers();
+    let arguments = |line: &'static str| -> Vec<&str> {
+        ["--server", &servers, "--timeout", "60s"].into_iter().chain(line.split(' ')).collect()
+    };
+    let run = |line| stdout(&cli(dir.path(), &arguments(line)));
+    let (replica, old) = (data_dirs[0].join("groups/1"), dir.path().join("old"));
+    let recover_after = |event: &[u8], accident: &dyn Fn()| {
+        assert!(produce(dir.path(), &arguments("produce orders"), event).status.success());
+        assert!(run("cluster health --wait").starts_with("healthy\n"));
+        runtime.block_on(cluster.kill(0));
+        accident();
+        runtime.block_on(cluster.start_node(0));
+        runtime.block_on(until("the quarantine", || async {
+            run("cluster health").contains("orders/0 is quarantined")
+        }));
+        run("cluster recover orders --all --yes")
+    };
+    recover_after(b"old\n", &|| std::fs::rename(&replica, &old).expect("moved"));
+    let report = recover_after(b"new\n", &|| {
+        std::fs::remove_dir_all(&replica).expect("removed");
+        std::fs::rename(&old, data_dirs[0].join("set-aside/1-old")).expect("moved");
+    });
+    assert!(report.contains("brings back the events from offset 0 on"), "{report}");
+    assert_eq!(run("consume orders"), "old\n");
+    runtime.block_on(cluster.stop());
+}

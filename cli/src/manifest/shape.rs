@@ -491,6 +491,7 @@ mod tests {
             ("prune: {topics: ['*.tmp']}", "'*' may only come last"),
             ("topics: {b: {<<: a}}", "line 1: topics.b: '<<' needs a map"),
             ("x-a: &a {partitions: -1}\ntopics: {b: {<<: *a}}", "line 1: topics.b.partitions: -1"),
+            ("queues: {q: {topic: t, x-message-ttl: 5}}", "unknown key 'x-message-ttl'"),
             ("queues: {q: {topic: t, x-message-ttl: 5}}", "their topic's 'retention.ms'"),
             ("defaults: &a {}", "must start with 'x-'"),
             ("x-a: &a {}\n---\ntopics: {b: *a}", "line 3: topics.b: invalid YAML: an alias"),

@@ -63,6 +63,9 @@ pub struct Copies {
     pub plans: Vec<RecoveryPlan>,
     /// For a listing of the metadata's copies: what the responding node's metadata lacks.
     pub unknown_uploads: Vec<UnknownUploads>,
+    /// Why the group needs no recovery, so that one from any copy would be rejected. Brokers before
+    /// version 0.6.0 never set it.
+    pub rejection: Option<String>,
 }
 
 /// One node's copy of a partition or of the cluster's metadata.

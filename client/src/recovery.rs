@@ -142,6 +142,7 @@ impl Admin {
             store_error: non_empty(response.store_error),
             plans: plans.collect(),
             unknown_uploads: unknown.collect(),
+            rejection: non_empty(response.rejection),
             ..Copies::of_replicas(response.replicas.unwrap_or_default())
         })
     }
@@ -171,6 +172,7 @@ impl Copies {
             copies: response.copies.into_iter().map(copy).collect(),
             silent_nodes: response.silent_node_ids,
             uploaded: None,
+            rejection: None,
             store_error: None,
             plans: Vec::new(),
             unknown_uploads: Vec::new(),

@@ -7,7 +7,7 @@ pub(super) mod all;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use highwater_client::{Admin, Copies, Lost, RecoveryPlan, ReplicaCopy, UploadsChoice, escape};
+use highwater_client::{Copies, Lost, RecoveryPlan, ReplicaCopy, UploadsChoice, escape};
 use serde::Serialize;
 
 use super::Session;
@@ -214,10 +214,10 @@ pub(crate) async fn run(
     if let Some(obstacle) = plan_from(&copies, from).and_then(|plan| plan.obstacle.as_ref()) {
         return Err(Failure::error(format!("cannot recover {name}: {obstacle}")));
     }
+    if let Some(why) = &copies.rejection {
+        return Err(Failure::usage(format!("cannot recover {name}: {why}")));
+    }
     if is_dry_run {
-        if !is_in_conflict(&copies) && has_leader(session, &admin, lost).await? {
-            return Err(Failure::usage(format!("cannot recover {name}: it has a leader")));
-        }
         return session.preview(&loss);
     }
     session.confirm_or_state(&loss)?;
@@ -243,15 +243,6 @@ pub(crate) async fn run(
         output::notice(LOST_EVENTS_HINT);
     }
     show(session, recovered.into())
-}
-
-async fn has_leader(session: &Session, admin: &Admin, lost: Lost<'_>) -> Result<bool, Failure> {
-    let Lost::Partition(topic, partition) = lost else {
-        let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
-        return Ok(cluster.metadata_leader.is_some());
-    };
-    let topic = session.with_timeout("looking up the topic", admin.get_topic(topic)).await?;
-    Ok(topic.partitions.iter().any(|it| it.partition == partition && it.offsets().is_some()))
 }
 
 /// Returns the confirmation prompt for a recovery of `name`, which belongs to `topics`.

@@ -217,6 +217,51 @@ fn one_command_recovers_deleted_directories_and_reports_their_events_as_lost() {
 }
 
 #[test]
+fn simultaneous_commands_recover_each_partition_once() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let dir = tempfile::tempdir().expect("a directory");
+    let (cluster, data_dirs) = runtime.block_on(start_with_dirs(3));
+    let servers = cluster.servers();
+    let run_on = |servers: &str, line: &str| {
+        let options = ["--server", servers, "--timeout", "60s"];
+        cli(dir.path(), &Vec::from_iter(options.into_iter().chain(line.split(' '))))
+    };
+    let run = |line| run_on(&servers, line);
+    assert!(run("topic create orders -p 12 -r 1").status.success());
+    assert!(stdout(&run("cluster health --wait")).starts_with("healthy\n"));
+    for (index, data_dir) in data_dirs.iter().enumerate() {
+        runtime.block_on(cluster.kill(index));
+        (1..=12).for_each(|it| _ = std::fs::remove_dir_all(data_dir.join(format!("groups/{it}"))));
+        runtime.block_on(cluster.start_node(index));
+    }
+    runtime.block_on(until("a plan for each partition", || async {
+        let plan = stdout(&run("cluster recover orders --all --dry-run"));
+        plan.matches("loses any events from offset 0").count() == 12
+    }));
+
+    let outputs = std::thread::scope(|scope| {
+        let run_on = &run_on;
+        let commands = servers.split(',').flat_map(|server| {
+            ["cluster recover --all --yes -o json", "cluster recover orders --all --yes -o json"]
+                .map(|line| scope.spawn(move || run_on(server, line)))
+        });
+        Vec::from_iter(Vec::from_iter(commands).into_iter().map(|it| it.join().expect("no panic")))
+    });
+    let mut recovered = Vec::new();
+    for output in outputs {
+        assert!(output.status.success(), "{output:?}");
+        for row in serde_json::from_slice::<Vec<Value>>(&output.stdout).expect("JSON") {
+            assert!(row.to_string().contains("loses any events from offset 0"), "{row}");
+            recovered.push(row["partition"].as_u64().expect("a partition"));
+        }
+    }
+    recovered.sort_unstable();
+    assert_eq!(recovered, Vec::from_iter(0..12));
+    assert!(stdout(&run("cluster health --wait")).starts_with("healthy\n"));
+    runtime.block_on(cluster.stop());
+}
+
+#[test]
 fn copy_that_an_earlier_recovery_gave_up_returns_with_a_warning() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let dir = tempfile::tempdir().expect("a directory");
@@ -242,7 +287,9 @@ fn copy_that_an_earlier_recovery_gave_up_returns_with_a_warning() {
     recover_after(b"old\n", &|| std::fs::rename(&replica, &old).expect("moved"));
     let report = recover_after(b"new\n", &|| {
         std::fs::remove_dir_all(&replica).expect("removed");
-        std::fs::rename(&old, data_dirs[0].join("set-aside/1-old")).expect("moved");
+        let set_aside = data_dirs[0].join("set-aside");
+        std::fs::create_dir_all(&set_aside).expect("created");
+        std::fs::rename(&old, set_aside.join("1-old")).expect("moved");
     });
     assert!(report.contains("brings back the events from offset 0 on"), "{report}");
     assert_eq!(run("consume orders"), "old\n");

@@ -642,6 +642,36 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Reports whether this node takes part in a recovery of a Raft group.
+        pub async fn get_recovery_claim(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetRecoveryClaimRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetRecoveryClaimResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/GetRecoveryClaim",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "GetRecoveryClaim",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists or reads the copies that this node has set aside.
         pub async fn inspect_set_aside(
             &mut self,

@@ -37,6 +37,7 @@ use super::peers::leadership::Leadership;
 use super::placement::throttle::Shaper;
 use super::proposals::commands;
 use super::readiness::Readiness;
+use super::recovery::claims::RecoveryClaims;
 use super::recovery::fences::Fences;
 use super::saved_message::SavedMessage;
 use super::view::confirmation_state::{Confirmation, ConfirmationPolicy};
@@ -181,6 +182,7 @@ impl Node {
             shaper,
             addresses: AddressBook::default(),
             foreign_clusters: Mutex::default(),
+            recovery_claims: RecoveryClaims::default(),
             fences,
             replicas_behind: Mutex::default(),
             readiness: Readiness::default(),

@@ -30,6 +30,7 @@ use super::placement::report::ReportCache;
 use super::placement::stalls::MoveWatches;
 use super::placement::throttle::Shaper;
 use super::readiness::Readiness;
+use super::recovery::claims::RecoveryClaims;
 use super::recovery::fences::Fences;
 use super::view::confirmation_state::Confirmation;
 use super::view::metadata_client::MetadataClient;
@@ -65,6 +66,7 @@ pub(super) struct Inner {
     /// Ids of foreign clusters found at former addresses of this cluster's nodes, by address.
     pub(super) foreign_clusters: Mutex<BTreeMap<String, String>>,
     pub(super) fences: Fences,
+    pub(super) recovery_claims: RecoveryClaims,
     /// Number of replicas still catching up after startup. Written by `startup_sync`.
     pub(super) replicas_behind: Mutex<Option<usize>>,
     pub(super) readiness: Readiness,

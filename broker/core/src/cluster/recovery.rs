@@ -4,6 +4,7 @@
 //! Without a conflict, recovery is rejected while the group could still elect a leader. Its steps
 //! are ordered so that a crash after any of them is safe.
 
+pub(super) mod claims;
 mod conflicts;
 mod copies;
 pub(super) mod fences;
@@ -20,6 +21,7 @@ mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use highwater_wire::epochs::RECOVERY_STEP;
 use highwater_wire::internal::metadata_command::Command;
@@ -46,6 +48,10 @@ use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
 use crate::findings::format_list;
 use crate::replica::{Continuation, Quarantine, ReplicaCopy, ReplicaError};
+
+/// How long a recovery waits for the group's election.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The group to recover, and the nodes assigned to it.
 struct LostGroup {
@@ -86,8 +92,11 @@ impl Node {
         from: NodeId,
         choice: UploadsChoice,
     ) -> Result<v1::RecoveryServiceRecoverResponse, BrokerError> {
+        // A listing needs the claim too, or it would show the middle of another recovery.
+        let _claim = self.claim_recovery(self.resolve_lost_group(topic, partition)?.group).await?;
+        // The previous holder may have changed the assignment.
         let lost = self.resolve_lost_group(topic, partition)?;
-        if from != 0 && self.has_confirmed_leader(lost.group).await {
+        if self.has_confirmed_leader(lost.group).await {
             // For its first ticks, a leader reports no follower as complete, so a healthy group
             // would look lost. Wait before listing the copies, which must be current.
             let since = self.inner.deps.clock.monotonic();
@@ -98,13 +107,22 @@ impl Node {
         let conflict = Conflict::find(self, &lost, &found).await;
         let mut situation = Situation { lost, found, uploads, conflict };
         let plans = situation.plan(self, choice).await;
+        let rejection = match situation.conflict {
+            None => {
+                self.check_is_lost(&situation.lost, &situation.found.replicas.copies).await.err()
+            }
+            Some(_) => None,
+        };
         if from != 0 {
+            if let Some(why) = rejection {
+                return Err(recovery_error(why));
+            }
             let plan = plans.get(&from).ok_or_else(|| {
                 recovery_error(format!("node {from} has no readable copy of the group's log"))
             })?;
             self.execute_recovery(&situation, from, plan).await?;
         }
-        Ok(situation.describe(&plans))
+        Ok(situation.describe(&plans, rejection))
     }
 
     async fn execute_recovery(
@@ -114,9 +132,6 @@ impl Node {
         plan: &RecoveryPlan,
     ) -> Result<(), BrokerError> {
         let copies = &found.replicas.copies;
-        if conflict.is_none() {
-            self.check_is_lost(lost, copies).await?;
-        }
         if let Some(obstacle) = &plan.obstacle {
             return Err(recovery_error(obstacle.clone()));
         }
@@ -173,6 +188,13 @@ impl Node {
             warnings = ?plan.warnings,
             "recovered a Raft group from the copy that an operator chose"
         );
+        // Until the group has a leader, the next request would recover it again.
+        let elected = async {
+            while !self.has_confirmed_leader(lost.group).await {
+                tokio::time::sleep(ELECTION_POLL_INTERVAL).await;
+            }
+        };
+        _ = tokio::time::timeout(ELECTION_TIMEOUT, elected).await;
         Ok(())
     }
 
@@ -230,11 +252,11 @@ impl Node {
         &self,
         lost: &LostGroup,
         copies: &[v1::ReplicaCopy],
-    ) -> Result<(), BrokerError> {
+    ) -> Result<(), String> {
         if self.check_quorum_without(lost.group, &[]).await.is_ok() {
-            return Err(recovery_error(
-                "the group has a leader and a majority of its replicas: nothing is lost".into(),
-            ));
+            return Err(
+                "the group has a leader and a majority of its replicas: nothing is lost".into()
+            );
         }
         let voters = Voters::of(self, lost);
         let is_usable = |copy: &&v1::ReplicaCopy| {
@@ -244,10 +266,10 @@ impl Node {
             copies.iter().filter(is_usable).map(|it| it.node_id).collect();
         usable.sort_unstable();
         if usable.len() > voters.count() / 2 {
-            return Err(recovery_error(format!(
+            return Err(format!(
                 "the group has a majority of its replicas (on node {}) and will elect a leader; 'cluster health' shows what it is waiting for",
                 format_list(&usable)
-            )));
+            ));
         }
         Ok(())
     }
@@ -313,6 +335,7 @@ impl Node {
 
     async fn recover_copy(&self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
         let group = request.group_id;
+        let _claim = self.inner.recovery_claims.share(group);
         if request.keeps_members {
             return conflicts::raise_epoch(self, group, request.leader_epoch).await;
         }
@@ -445,8 +468,6 @@ impl Situation {
             None => None,
         };
         let complete_from = Voters::of(node, lost).complete_from(&candidates);
-        // Damaged metadata does not know its voters, but a single node has no others.
-        let is_alone = lost.partition.is_none() && lost.holders.len() == 1;
         let mut plans = BTreeMap::new();
         for (copy, history) in candidates {
             let (leader_epoch, end_offset) = (copy.leader_epoch, copy.end_offset.unsigned_abs());
@@ -455,7 +476,6 @@ impl Situation {
             let history = &surviving.history;
             // A conflict has its own description of what each side loses.
             let may_lack_tail = conflict.is_none()
-                && !is_alone
                 && complete_from.is_none_or(|it| (leader_epoch, copy.last_index) < it);
             let mut survey = history.salvage.clone();
             survey.iter_mut().for_each(|it| it.lacks_tail |= may_lack_tail);
@@ -505,8 +525,10 @@ impl Situation {
     fn describe(
         self,
         plans: &BTreeMap<NodeId, RecoveryPlan>,
+        rejection: Option<String>,
     ) -> v1::RecoveryServiceRecoverResponse {
         let mut response = v1::RecoveryServiceRecoverResponse::default();
+        response.rejection = rejection.unwrap_or_default();
         self.uploads.describe(&mut response);
         for (node, plan) in plans {
             let mut described = describe_plan(*node, plan);

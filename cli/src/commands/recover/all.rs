@@ -125,6 +125,7 @@ impl Recovery {
             alternative: chosen.and_then(|copy| alternative(&found, copy.node)),
         };
         recovery.follow(chosen.and_then(|copy| plan_from(&found, copy.node)));
+        recovery.error = found.rejection.or(recovery.error);
         recovery
     }
 
@@ -189,11 +190,12 @@ pub(crate) async fn run(
         )));
     }
     let blocked = &blocked_uploads(admin, topic.as_deref()).await;
+    let candidates = async || match &topic {
+        Some(topic) => Ok((candidates_in(session, admin, topic.clone(), blocked).await?, 0)),
+        None => candidates_in_cluster(session, admin, blocked).await,
+    };
     let (mut recoveries, mut unlisted) = loop {
-        let (lost, unlisted) = match &topic {
-            Some(topic) => (candidates_in(session, admin, topic.clone(), blocked).await?, 0),
-            None => candidates_in_cluster(session, admin, blocked).await?,
-        };
+        let (lost, unlisted) = candidates().await?;
         let recoveries = plan(admin, lost, from, choice).await?;
         if recoveries.iter().all(|it| it.silent_nodes.is_empty()) || env::now() >= silent_until {
             break (recoveries, unlisted);
@@ -215,10 +217,10 @@ pub(crate) async fn run(
             wait_for_leaders(admin, &recoveries).await;
         }
     }
-    if topic.is_none() && (unlisted > 0 || recoveries.iter().any(|it| it.error.is_some())) {
-        // Replicas that were being replaced may have elected leaders meanwhile.
+    if unlisted > 0 || recoveries.iter().any(|it| it.error.is_some()) {
+        // An election, or another run of this command, may have given them leaders meanwhile.
         let remaining;
-        (remaining, unlisted) = candidates_in_cluster(session, admin, blocked).await?;
+        (remaining, unlisted) = candidates().await?;
         let is_down = |it: &Recovery| {
             remaining.iter().any(|left| {
                 !left.is_available && (&left.topic, left.partition) == (&it.topic, it.partition)
@@ -296,7 +298,7 @@ fn leaderless_metadata() -> Failure {
 }
 
 /// Recovers the metadata if it needs that, and every node has shown its copies. Otherwise only the
-/// operator knows whether a better one will return. Returns whether it was recovered.
+/// operator knows whether a better one will return. Returns whether nodes may have to rejoin.
 async fn recover_metadata(
     session: &Session,
     admin: &Admin,
@@ -317,6 +319,10 @@ async fn recover_metadata(
     };
     if has_leader && !is_in_conflict(&found) {
         return Ok(false);
+    }
+    if found.rejection.is_some() {
+        // It is electing a leader, or another run of this command has just recovered it.
+        return require_metadata(session, admin).await.map(|()| found.silent_nodes.is_empty());
     }
     let is_lost = found.copies.iter().any(|copy| copy.is_set_aside || !copy.damage.is_empty());
     let best =

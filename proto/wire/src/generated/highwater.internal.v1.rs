@@ -2373,6 +2373,20 @@ pub struct RemotePointerImage {
     #[prost(uint64, tag = "8")]
     pub local_start_offset: u64,
 }
+/// Asks whether a node takes part in a recovery of a Raft group.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRecoveryClaimRequest {
+    /// The Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group_id: u64,
+}
+/// A node's claim on a Raft group.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRecoveryClaimResponse {
+    /// The node is recovering the group or listing its copies, or is about to.
+    #[prost(bool, tag = "1")]
+    pub is_claimed: bool,
+}
 /// Requests a node's copies of a Raft group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetCopiesRequest {

@@ -3015,6 +3015,9 @@ pub struct RecoveryServiceRecoverResponse {
     /// For a listing of the metadata's copies: what the responding node's metadata lacks.
     #[prost(message, repeated, tag = "5")]
     pub unknown_uploads: ::prost::alloc::vec::Vec<UnknownUploads>,
+    /// For a listing: why the group needs no recovery, so that one from any copy would be rejected.
+    #[prost(string, tag = "6")]
+    pub rejection: ::prost::alloc::string::String,
 }
 /// A partition's newest history in the object store.
 #[non_exhaustive]

@@ -65,6 +65,9 @@ macro_rules! with_peer_calls {
         optional {
             inspect_set_aside(internal::InspectSetAsideRequest) -> internal::InspectSetAsideResponse
                 = "NodeService/InspectSetAside", call, |_| RECOVERY_MAX;
+            get_recovery_claim(internal::GetRecoveryClaimRequest)
+                -> internal::GetRecoveryClaimResponse
+                = "NodeService/GetRecoveryClaim", call_if_known;
             describe_quorum(internal::DescribeQuorumRequest) -> internal::DescribeQuorumResponse
                 = "NodeService/DescribeQuorum", call;
             forward_transaction_offsets(internal::ForwardTransactionOffsetsRequest)

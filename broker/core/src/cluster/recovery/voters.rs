@@ -14,6 +14,8 @@ pub(super) struct Voters {
     lost: Vec<NodeId>,
     /// Whether a move may have given other nodes a vote.
     is_moving: bool,
+    /// Whether this is the metadata of a single node. If that is damaged, `nodes` is empty.
+    is_alone: bool,
     /// The leader epoch of the last recovery.
     recovered_at: u64,
 }
@@ -23,12 +25,14 @@ impl Voters {
         let recovered_at = node.inner.fences.get(group.group).leader_epoch;
         let Some(partition) = &group.partition else {
             let nodes = node.metadata().metadata_target().voters.into_values().collect();
-            return Self { nodes, lost: Vec::new(), is_moving: false, recovered_at };
+            let is_alone = group.holders.len() == 1;
+            return Self { nodes, lost: Vec::new(), is_moving: false, is_alone, recovered_at };
         };
         Self {
             nodes: partition.replica_nodes().collect(),
             lost: node.nodes_with_lost_replicas(partition),
             is_moving: !partition.target.is_empty(),
+            is_alone: false,
             recovered_at,
         }
     }
@@ -48,6 +52,9 @@ impl Voters {
     /// Returns the leader epoch and index from which a copy has every committed entry, given each
     /// node's `best` copy. That is known only if every majority includes a log whose end is known.
     pub(super) fn complete_from(&self, best: &[(&ReplicaCopy, CopyHistory)]) -> Option<(u64, u64)> {
+        if self.is_alone {
+            return Some((0, 0));
+        }
         let known = best.iter().filter(|(copy, history)| {
             let has_tail = history.salvage.as_ref().map_or(!copy.is_set_aside, |it| !it.lacks_tail);
             has_tail && self.includes(copy)
@@ -68,7 +75,13 @@ mod tests {
     fn copy_is_complete_only_if_the_known_logs_meet_every_majority() {
         let complete_from = |voters: u64, copies: &[(u64, Option<bool>)]| {
             let nodes = (1..=voters).collect();
-            let voters = Voters { nodes, lost: Vec::new(), is_moving: false, recovered_at: 0 };
+            let voters = Voters {
+                nodes,
+                lost: Vec::new(),
+                is_moving: false,
+                is_alone: false,
+                recovered_at: 0,
+            };
             let copy = |(node_id, &(last_index, lacks_tail)): (u64, &(u64, Option<bool>))| {
                 let salvage =
                     lacks_tail.map(|lacks_tail| SalvageSurvey { lacks_tail, ..Default::default() });

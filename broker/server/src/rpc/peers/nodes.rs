@@ -151,6 +151,10 @@ impl NodeService {
         members.serve(node_methods::get_copies(), |this, request| async move {
             Ok(this.node().get_copies(request.group_id).await)
         });
+        members.serve(node_methods::get_recovery_claim(), |this, request| async move {
+            let is_claimed = this.node().has_recovery_claim(request.group_id);
+            Ok(internal::GetRecoveryClaimResponse { is_claimed })
+        });
         members.serve(node_methods::inspect_set_aside(), |this, request| async move {
             SetAsideCopies(this.node()).inspect(request).await
         });

@@ -59,7 +59,9 @@ async fn quiesced_groups_wake_on_publish_and_on_leader_failure() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn describing_a_topic_wakes_its_partitions_but_a_health_check_does_not() {
-    let cluster = Processes::start(&["--set=raft.tick_ms=30"]).await;
+    // A node that a busy machine stalls for an election timeout would wake the groups.
+    let cluster =
+        Processes::start(&["--set=raft.tick_ms=60", "--set=raft.election_ticks=40"]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(PARTITIONS)).await.unwrap();
     publish(&client, 50).await;

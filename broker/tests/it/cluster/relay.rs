@@ -480,11 +480,17 @@ async fn publish_to_a_deleted_topic() -> (Network, u64, highwater_client::Admin)
     let clients = network.clients(leader);
     until("the node being missed", || async {
         let cluster = clients.cluster().get_cluster(v1::GetClusterRequest::default()).await;
-        cluster.unwrap().get_ref().nodes.iter().any(|node| node.id == cut_off && !node.alive)
+        let nodes = cluster.map(|it| it.into_inner().nodes).unwrap_or_default();
+        nodes.iter().any(|node| node.id == cut_off && !node.alive)
     })
     .await;
-    let delete = v1::TopicServiceDeleteRequest { name: "orders".into() };
-    clients.topics().delete(delete).await.unwrap();
+    // On a busy machine, the other two may be electing a leader.
+    until("the deletion", || async {
+        let delete = v1::TopicServiceDeleteRequest { name: "orders".into() };
+        let deleted = clients.topics().delete(delete).await;
+        deleted.err().is_none_or(|status| status.code() == tonic::Code::NotFound)
+    })
+    .await;
     network.create_topic(leader, leader).await;
     network.round_trip(cut_off, "late").await;
     (network, cut_off, admin)

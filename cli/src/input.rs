@@ -14,6 +14,8 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt};
 const LINE_BYTES_MAX: usize = 6 * LARGE_RECORD_BYTES_MAX + (1 << 20);
 /// The UTF-8 byte order mark, which many Windows programs write.
 const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
+/// The end-of-file marker, which `copy /a` and other DOS programs write after the last line.
+const CTRL_Z: u8 = 0x1a;
 
 /// The input's encoding, detected from its byte order mark.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +25,8 @@ enum Encoding {
     Utf16(fn([u8; 2]) -> u16),
 }
 
-/// Reads input as it arrives, without its byte order mark, and converts UTF-16 to UTF-8.
+/// Reads input as it arrives, without its byte order mark and end-of-file marker, and converts
+/// UTF-16 to UTF-8.
 #[derive(Debug)]
 pub(crate) struct Chunks<R> {
     input: R,
@@ -31,12 +34,14 @@ pub(crate) struct Chunks<R> {
     encoding: Option<Encoding>,
     /// Bytes not yet decoded, such as an incomplete character.
     raw: Vec<u8>,
+    /// The last two decoded bytes.
+    tail: [u8; 2],
     is_end: bool,
 }
 
 impl<R: AsyncBufRead + Unpin> Chunks<R> {
     pub(crate) fn new(input: R) -> Self {
-        Self { input, encoding: None, raw: Vec::new(), is_end: false }
+        Self { input, encoding: None, raw: Vec::new(), tail: [0; 2], is_end: false }
     }
 
     pub(crate) fn is_utf16(&self) -> bool {
@@ -61,8 +66,26 @@ impl<R: AsyncBufRead + Unpin> Chunks<R> {
                 Encoding::Bytes => text = std::mem::take(&mut self.raw),
                 Encoding::Utf16(unit) => decode(&mut self.raw, unit, self.is_end, &mut text)?,
             }
+            self.hold_back_marker(&mut text);
         }
         Ok(Some(text).filter(|text| !text.is_empty()))
+    }
+
+    /// Holds back a Ctrl-Z at the start of a line, until more input shows that it is data.
+    fn hold_back_marker(&mut self, text: &mut Vec<u8>) {
+        const MARKED: [u8; 2] = [b'\n', CTRL_Z];
+        let was_marked = self.tail == MARKED;
+        self.tail = match text[..] {
+            [] => return,
+            [last] => [self.tail[1], last],
+            [.., before, last] => [before, last],
+        };
+        if was_marked {
+            text.insert(0, CTRL_Z);
+        }
+        if self.tail == MARKED {
+            text.pop();
+        }
     }
 }
 
@@ -253,6 +276,20 @@ mod tests {
         assert_eq!(lines(b"", 8).await.unwrap(), [""; 0]);
         assert_eq!(lines(b"a", 8).await.unwrap(), ["a"]);
         assert_eq!(lines(b"\n", 8).await.unwrap(), [""]);
+    }
+
+    #[tokio::test]
+    async fn ctrl_z_is_dropped_only_after_the_last_line() {
+        for (input, expected) in [
+            ("one\r\n\x1a", &["one"][..]),
+            ("one\n\x1a\n\x1atwo\n\x1a", &["one", "\x1a", "\x1atwo"]),
+            ("one\x1a", &["one\x1a"]),
+        ] {
+            for chunk_bytes in [1, 2, 5, 1_000] {
+                let read = lines(input.as_bytes(), chunk_bytes).await.unwrap();
+                assert_eq!(read, expected, "{input:?} by {chunk_bytes}");
+            }
+        }
     }
 
     #[tokio::test]

@@ -61,7 +61,9 @@ impl FromStr for Position {
                     Err(error) if error.is_ambiguous() || text.contains(['@', '-']) => {
                         Err(error.into())
                     }
-                    _ => Err(format!("'{text}' is not one of start, end, OFFSET, -COUNT, @TIME")),
+                    _ => Err(format!(
+                        "'{text}' is not one of start, end, OFFSET, @TIME, or for 'consume' -COUNT"
+                    )),
                 }
             }
         }

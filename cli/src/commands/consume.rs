@@ -3,7 +3,7 @@
 //!
 //! Reconnecting is left to the client library.
 
-mod blocked;
+pub(super) mod blocked;
 mod decode;
 mod group;
 mod merge;

@@ -120,7 +120,7 @@ async fn reset_offsets(session: &Session, reset: Reset) -> Result<(), Failure> {
     })
 }
 
-/// Rejects an offset that looks like a time, and shows the events that a reset skips. With
+/// Rejects an offset that a partition lacks, and shows the events that a reset skips. With
 /// `--execute`, asks on a terminal, and otherwise warns.
 async fn check_target(
     session: &Session,
@@ -136,7 +136,10 @@ async fn check_target(
     let committed: BTreeSet<String> = committed.into_iter().map(|it| it.topic).collect();
     let topics = reset.topic.clone().map_or_else(|| committed.clone(), |only| [only].into());
     for topic in &topics {
-        Bounds::reject_time(session, admin, topic, &reset.partitions, reset.to).await?;
+        Bounds::check(session, admin, topic, &reset.partitions, to).await?.check_contains(to)?;
+        if to == Start::Latest {
+            offsets::report_open_transactions(admin, topic, &reset.partitions).await;
+        }
     }
     for topic in topics.intersection(&committed).cloned() {
         let (group, partitions) = (reset.name.clone(), reset.partitions.clone());

@@ -24,9 +24,8 @@ pub(super) async fn dry_run(session: &Session, change: Change) -> Result<(), Fai
     report(session, &view, &format!("without --dry-run, this {}", escape::line(&preview.summary)))
 }
 
-/// Prints what `change` destroys, and asks for confirmation unless `--yes` was given. Returns the
-/// summary that was confirmed.
-pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<String, Failure> {
+/// Prints what `change` destroys, and asks for confirmation unless `--yes` was given.
+pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<(), Failure> {
     if !session.yes && !is_interactive() {
         session.confirm(&uncounted_summary(&change))?;
     }
@@ -38,8 +37,7 @@ pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<St
         Err(failure) => unchecked(&change, &failure),
     };
     warn(&preview);
-    session.confirm(&preview.summary)?;
-    Ok(preview.summary)
+    session.confirm_or_state(&preview.summary)
 }
 
 /// Returns the broker's preview, or else an incomplete one that explains why there is none.

@@ -5,9 +5,11 @@ use std::ops::Range;
 use highwater_client::{Admin, Start, reason};
 
 use super::Session;
+use super::consume::blocked;
+use super::losses::PREVIEW_TIMEOUT;
 use crate::env;
 use crate::failure::{Exit, Failure};
-use crate::output::notice;
+use crate::output::{list, notice};
 use crate::position::{Position, Timestamp, as_unix_time_ms};
 
 /// The offsets of a topic's selected partitions, as far as their leaders have reported them.
@@ -123,6 +125,20 @@ pub(super) fn report_future_time(to: Start) {
         notice(&format!(
             "note: {} is in the future, so this skips all earlier events",
             Timestamp(time_ms)
+        ));
+    }
+}
+
+/// Reports the partitions in which `end` is the start of an open transaction, since the events after
+/// it are then not skipped. The command does not depend on this lookup.
+pub(super) async fn report_open_transactions(admin: &Admin, topic: &str, partitions: &[u32]) {
+    let found = tokio::time::timeout(PREVIEW_TIMEOUT, blocked::in_topic(admin, topic, partitions));
+    let Ok(Ok(blocked)) = found.await else { return };
+    let ends = Vec::from_iter(blocked.iter().map(|(at, end)| format!("{end} in {topic}/{at}")));
+    if !ends.is_empty() {
+        notice(&format!(
+            "note: 'end' stops at an open transaction, and skips no events from offset {}",
+            list(&ends)
         ));
     }
 }

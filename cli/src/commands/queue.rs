@@ -17,7 +17,7 @@ use highwater_client::{Admin, Code, Start, reason};
 use serde_json::json;
 
 use super::losses::{self, confirm_loss};
-use super::offsets::{Bounds, report_future_time};
+use super::offsets::{Bounds, report_future_time, report_open_transactions};
 use super::queue_update::QueueUpdate;
 use super::{Session, dead_letters, report};
 use crate::args::{self, MessageArgs};
@@ -42,6 +42,8 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             if let Start::Offset(_) = from {
                 let admin = session.connect().await?.admin();
                 Bounds::check(session, &admin, &topic, &[], from).await?.report_moves(from);
+            } else if from == Start::Latest {
+                report_open_transactions(&session.connect().await?.admin(), &topic, &[]).await;
             }
             let new = NewQueue::new(&name, topic).settings(settings).start(from);
             let new = if if_not_exists { new.if_not_exists() } else { new };
@@ -199,8 +201,9 @@ async fn alter(
     let admin = session.connect().await?.admin();
     let update = QueueUpdate::preview(session, &admin, name, set, unset, discards_waiting).await?;
     if is_dry_run {
-        update.validate(session, &admin).await?;
+        let created = update.validate(session, &admin).await?;
         let (change, mut effects) = (format!("changes queue '{name}'"), update.report());
+        effects.extend(created.map(|topic| format!("creates the dead-letter topic '{topic}'")));
         if !effects.iter().any(|effect| effect.starts_with(&change)) {
             effects.insert(0, change);
         }
@@ -383,6 +386,10 @@ async fn seek(
         if is_dry_run {
             bounds.check_contains(to)?;
         }
+    } else if to == Start::Latest
+        && let Ok(queue) = session.with_timeout("looking up the queue", admin.get_queue(name)).await
+    {
+        report_open_transactions(&admin, &queue.topic, partition.as_slice()).await;
     }
     let change = Change::SeekQueue { queue: name.to_owned(), partition, to };
     if is_dry_run {

@@ -11,10 +11,12 @@ use highwater_client::queue::{Browse, MessageState, Queue, WaitingMessages};
 use highwater_client::{Admin, AdminError, escape};
 
 use super::{Session, losses};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::{self, notice};
 
 const FILTER: &str = "filter";
+/// The settings that decide whether a queue has a dead-letter topic, and which.
+const DEAD_LETTER_KEYS: [&str; 2] = ["on_failure", "dead_letter_topic"];
 /// The kind of the finding that counts the messages which a new filter does not match.
 const UNMATCHED_KIND: &str = "unmatched_messages";
 /// The most messages that brokers list in one page.
@@ -119,13 +121,21 @@ impl QueueUpdate {
         Ok(update)
     }
 
-    /// Fails if the broker would reject the update.
-    pub(crate) async fn validate(&self, session: &Session, admin: &Admin) -> Result<(), Failure> {
-        // The preview has validated a destructive one.
-        if !self.set.iter().map(|(key, _)| key).chain(&self.unset).any(|key| is_destructive(key)) {
-            self.plan(session, admin).await?;
-        }
-        Ok(())
+    /// Fails if the broker would reject the update. Returns the dead-letter topic that it creates.
+    pub(crate) async fn validate(
+        &self,
+        session: &Session,
+        admin: &Admin,
+    ) -> Result<Option<String>, Failure> {
+        let planned = self.plan(session, admin).await?;
+        let mut keys = self.set.iter().map(|(key, _)| key).chain(&self.unset);
+        let is_chosen = keys.any(|key| DEAD_LETTER_KEYS.contains(&key.as_str()));
+        let Some(topic) = planned.dead_letter_topic().filter(|_| is_chosen) else {
+            return Ok(None);
+        };
+        let found = session.with_timeout("looking up the topic", admin.get_topic(topic)).await;
+        let is_missing = found.is_err_and(|it| it.exit_code() == Exit::NotFound as u8);
+        Ok(is_missing.then(|| topic.to_owned()))
     }
 
     async fn plan(&self, session: &Session, admin: &Admin) -> Result<Queue, Failure> {

@@ -11,7 +11,7 @@ mod restore;
 mod runs;
 mod schedules;
 mod schemas;
-mod transactions;
+pub(crate) mod transactions;
 mod unreadable;
 
 use std::collections::BTreeMap;

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use crate::backup::assert_exit;
+use crate::backup::transactions::{begin, commit};
 use crate::cluster::Cluster;
 use crate::stderr;
 
@@ -75,8 +76,35 @@ fn previews_fail_like_their_commands_and_surprises_are_reported() {
         ("topic trim orders --to 2 --dry-run", 0, "without --dry-run"),
         ("queue alter jobs --lock 1ms --dry-run", 2, "lock"),
         ("group reset-offsets biling --topic orders --to end", 0, "check its name"),
+        ("group reset-offsets billing --topic orders --to 99", 1, "partition 0 begins at 0"),
+        (
+            "queue alter jobs --dead-letter-topic x --dry-run",
+            0,
+            "creates the dead-letter topic 'x'",
+        ),
+        ("topic delete orders --yes", 0, "all its events: 2"),
     ] {
         assert_exit(&cluster.cli(&Vec::from_iter(line.split(' '))), code, text);
+    }
+}
+
+#[test]
+fn end_that_stops_at_an_open_transaction_is_reported() {
+    let cluster = with_old_and_new_record();
+    let lines = [
+        "queue create jobs --topic orders --from end --if-not-exists",
+        "queue seek jobs --to end --yes",
+        "group reset-offsets billing --topic orders --to end",
+    ];
+    let run = |line: &str| cluster.cli(&Vec::from_iter(line.split(' ')));
+    let transaction = begin(&cluster, "checkout", &[("orders", "open")]);
+    for line in lines {
+        assert_exit(&run(line), 0, "skips no events from offset 2 in orders/0");
+    }
+    commit(&cluster, transaction);
+    assert_eq!(cluster.run_ok(&["consume", "--queue", "jobs", "-n", "1", "--follow"]), "open\n");
+    for output in lines.map(run) {
+        assert!(output.status.success() && !stderr(&output).contains("skips no"), "{output:?}");
     }
 }
 

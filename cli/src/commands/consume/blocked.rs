@@ -124,7 +124,16 @@ async fn find(
         let queue = admin.describe_queue(consume.queue.name.as_deref().unwrap_or_default()).await?;
         return Ok((queue.queue.topic.clone(), in_queue(&queue)));
     };
-    let partitions = match &consume.partitions[..] {
+    Ok((topic.to_owned(), in_topic(admin, topic, &consume.partitions).await?))
+}
+
+/// Returns which of `partitions`, or of all, are blocked, each with its last stable offset.
+pub(in crate::commands) async fn in_topic(
+    admin: &Admin,
+    topic: &str,
+    partitions: &[u32],
+) -> Result<Blocked, AdminError> {
+    let partitions = match partitions {
         [] => admin.get_topic(topic).await?.partitions.iter().map(|it| it.partition).collect(),
         selected => selected.to_vec(),
     };
@@ -132,5 +141,5 @@ async fn find(
     let backlogs = admin.backlogs(topic, &ranges, Isolation::Committed).await?;
     let backlogs = partitions.into_iter().zip(backlogs);
     let blocked = backlogs.filter_map(|(at, it)| Some((at, it?.held_by?.stable_offset)));
-    Ok((topic.to_owned(), blocked.collect()))
+    Ok(blocked.collect())
 }

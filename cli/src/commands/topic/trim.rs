@@ -48,10 +48,7 @@ pub(super) async fn run(session: &Session, trim: Trim) -> Result<(), Failure> {
                 targets.extend(before_offsets.iter().map(|(at, to)| (*at, Start::Offset(*to))));
             }
             let change = Change::TrimTopic { topic: name.clone(), before_offsets };
-            let summary = losses::confirm_loss(session, change).await?;
-            if session.yes {
-                output::notice(&format!("this {summary}"));
-            }
+            losses::confirm_loss(session, change).await?;
         }
         Err(failure) if failure.exit_code() == Exit::NotFound as u8 => return Err(failure),
         // Trimming must remain possible during an outage, and without permission to read.

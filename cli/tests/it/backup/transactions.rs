@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::{cli, stderr, stdout};
 
 /// Opens a transaction, and writes each value to its topic with the same key.
-pub(super) fn begin(cluster: &Cluster, name: &str, events: &[(&str, &'static str)]) -> Transaction {
+pub(crate) fn begin(cluster: &Cluster, name: &str, events: &[(&str, &'static str)]) -> Transaction {
     cluster.runtime.block_on(async {
         let socket = format!("unix:{}/data/admin.sock", cluster.dir.path().display());
         let client = Client::connect(&socket).await.expect("a client");
@@ -26,7 +26,7 @@ pub(super) fn begin(cluster: &Cluster, name: &str, events: &[(&str, &'static str
     })
 }
 
-pub(super) fn commit(cluster: &Cluster, transaction: Transaction) {
+pub(crate) fn commit(cluster: &Cluster, transaction: Transaction) {
     cluster.runtime.block_on(transaction.commit()).expect("a commit");
 }
 

@@ -262,6 +262,29 @@ fn simultaneous_commands_recover_each_partition_once() {
 }
 
 #[test]
+fn recovery_is_rejected_on_a_node_that_has_not_yet_heard_of_the_previous_one() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = runtime.block_on(highwater_testing::Cluster::builder().nodes(5).start());
+    let servers = cluster.servers();
+    let second = servers.split(',').nth(1).expect("an address");
+    let run = |line: &str| {
+        let options = ["--server", second, "--timeout", "60s", "--yes"];
+        cli(dir.path(), &Vec::from_iter(options.into_iter().chain(line.split(' '))))
+    };
+    assert!(run("topic create orders -p 1 -r 5").status.success());
+    assert!(run("cluster health --wait").status.success());
+    (2..5).for_each(|index| runtime.block_on(cluster.kill(index)));
+    for group in ["--metadata", "orders -p 0"] {
+        let first = run(&format!("cluster recover {group} --from 1"));
+        assert!(first.status.success(), "{first:?}");
+        let second = run(&format!("cluster recover {group} --from 2"));
+        assert!(stderr(&second).contains("needs no recovery"), "{second:?}");
+    }
+    runtime.block_on(cluster.stop());
+}
+
+#[test]
 fn copy_that_an_earlier_recovery_gave_up_returns_with_a_warning() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let dir = tempfile::tempdir().expect("a directory");

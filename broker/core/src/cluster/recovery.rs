@@ -9,6 +9,7 @@ mod conflicts;
 mod copies;
 pub(super) mod fences;
 pub(super) mod fencing;
+mod leaders;
 mod metadata;
 pub(super) mod pull;
 pub(super) mod repair;
@@ -21,7 +22,6 @@ mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::time::Duration;
 
 use highwater_wire::epochs::RECOVERY_STEP;
 use highwater_wire::internal::metadata_command::Command;
@@ -48,10 +48,6 @@ use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
 use crate::findings::format_list;
 use crate::replica::{Continuation, Quarantine, ReplicaCopy, ReplicaError};
-
-/// How long a recovery waits for the group's election.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
-const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The group to recover, and the nodes assigned to it.
 struct LostGroup {
@@ -107,10 +103,9 @@ impl Node {
         let conflict = Conflict::find(self, &lost, &found).await;
         let mut situation = Situation { lost, found, uploads, conflict };
         let plans = situation.plan(self, choice).await;
-        let rejection = match situation.conflict {
-            None => {
-                self.check_is_lost(&situation.lost, &situation.found.replicas.copies).await.err()
-            }
+        let Situation { lost, found, conflict, .. } = &situation;
+        let rejection = match conflict {
+            None => leaders::check_is_lost(self, lost, &found.replicas.copies).await.err(),
             Some(_) => None,
         };
         if from != 0 {
@@ -188,13 +183,6 @@ impl Node {
             warnings = ?plan.warnings,
             "recovered a Raft group from the copy that an operator chose"
         );
-        // Until the group has a leader, the next request would recover it again.
-        let elected = async {
-            while !self.has_confirmed_leader(lost.group).await {
-                tokio::time::sleep(ELECTION_POLL_INTERVAL).await;
-            }
-        };
-        _ = tokio::time::timeout(ELECTION_TIMEOUT, elected).await;
         Ok(())
     }
 
@@ -223,6 +211,10 @@ impl Node {
         })
     }
 
+    fn live_other_nodes(&self) -> BTreeMap<NodeId, String> {
+        self.other_nodes().into_iter().filter(|(id, _)| self.is_alive(*id)).collect()
+    }
+
     /// Lists this node's copies of a Raft group's log.
     pub async fn copies_here(&self, group: GroupId) -> Vec<v1::ReplicaCopy> {
         self.get_copies(group).await.copies
@@ -244,34 +236,6 @@ impl Node {
             let copy = v1::ReplicaCopy { node_id: self.id(), damage, ..Default::default() };
             GetCopiesResponse { copies: vec![copy], ..GetCopiesResponse::default() }
         })
-    }
-
-    /// Fails while the group has a leader or could elect one, since no data needs to be given up
-    /// then.
-    async fn check_is_lost(
-        &self,
-        lost: &LostGroup,
-        copies: &[v1::ReplicaCopy],
-    ) -> Result<(), String> {
-        if self.check_quorum_without(lost.group, &[]).await.is_ok() {
-            return Err(
-                "the group has a leader and a majority of its replicas: nothing is lost".into()
-            );
-        }
-        let voters = Voters::of(self, lost);
-        let is_usable = |copy: &&v1::ReplicaCopy| {
-            voters.includes(copy) && copy.damage.is_empty() && !copy.is_set_aside
-        };
-        let mut usable: Vec<NodeId> =
-            copies.iter().filter(is_usable).map(|it| it.node_id).collect();
-        usable.sort_unstable();
-        if usable.len() > voters.count() / 2 {
-            return Err(format!(
-                "the group has a majority of its replicas (on node {}) and will elect a leader; 'cluster health' shows what it is waiting for",
-                format_list(&usable)
-            ));
-        }
-        Ok(())
     }
 
     /// Assigns new replica ids on live nodes, `from` first, and returns the id on `from`. An
@@ -347,10 +311,10 @@ impl Node {
             }
             _ => request.replica_id,
         };
-        if self.inner.fences.is_fenced(group, first_replica_id) {
-            return Err(recovery_error("a later recovery of the partition has begun".into()));
-        }
         let fence = Fence { group_id: group, first_replica_id, leader_epoch: request.leader_epoch };
+        leaders::check_is_latest(self, fence)?;
+        // Chosen now, because after a pause of this node, none would count as alive.
+        let live = self.live_other_nodes();
         let continuation = match request.uploads {
             Some(uploads) => Some(self.continuation(group, uploads).await?),
             None => None,
@@ -377,7 +341,7 @@ impl Node {
         if group == METADATA_GROUP {
             self.finish_metadata_recovery().await?;
         }
-        Ok(())
+        leaders::confirm_recovery(self, fence, live.into_values()).await
     }
 
     /// Adds what the metadata says about a partition that continues from the store.

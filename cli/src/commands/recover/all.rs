@@ -218,7 +218,6 @@ pub(crate) async fn run(
         }
     }
     if unlisted > 0 || recoveries.iter().any(|it| it.error.is_some()) {
-        // An election, or another run of this command, may have given them leaders meanwhile.
         let remaining;
         (remaining, unlisted) = candidates().await?;
         let is_down = |it: &Recovery| {
@@ -226,16 +225,25 @@ pub(crate) async fn run(
                 !left.is_available && (&left.topic, left.partition) == (&it.topic, it.partition)
             })
         };
+        let listed = recoveries.len();
         recoveries.retain(|it| {
             it.error.is_none() || it.is_in_doubt || it.loss.conflict_offset.is_some() || is_down(it)
         });
+        if let serving @ 1.. = listed - recoveries.len() {
+            output::notice(&format!(
+                "skipped {} to which an election or another recovery has given a leader",
+                count(serving, "partition")
+            ));
+        }
     }
     output::show(session.format(), &recoveries, |all| recovery_table(all))?;
     let failed = recoveries.iter().filter(|it| it.error.is_some()).count();
     if failed + unlisted > 0 {
         let hint = match unlisted {
             0 => "the table says why; the command is safe to repeat",
-            _ => "repeat the command as a user who may see all topics, including the internal ones",
+            _ => {
+                "repeat the command; if that does not help, do so as a user who may see all topics, including the internal ones"
+            }
         };
         let message = format!("cannot recover {}", count(failed + unlisted, "partition"));
         return Err(Failure::error(message).hint(hint));

@@ -105,8 +105,7 @@ impl Node {
 
     /// A node that does not respond, or runs an older version, counts as having no claim.
     async fn lowest_other_claimant(&self, group_id: GroupId) -> Option<NodeId> {
-        let live = self.other_nodes().into_iter().filter(|(id, _)| self.is_alive(*id));
-        let requests = live.map(|(id, address)| async move {
+        let requests = self.live_other_nodes().into_iter().map(|(id, address)| async move {
             let request = GetRecoveryClaimRequest { group_id };
             let response = self.inner.deps.calls.get_recovery_claim(&address, request);
             let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;

@@ -36,12 +36,21 @@ pub(crate) struct Chunks<R> {
     raw: Vec<u8>,
     /// The last two decoded bytes.
     tail: [u8; 2],
+    /// Whether the input may be binary, so that only a Ctrl-Z on a line of its own is a marker.
+    may_be_binary: bool,
     is_end: bool,
 }
 
 impl<R: AsyncBufRead + Unpin> Chunks<R> {
     pub(crate) fn new(input: R) -> Self {
-        Self { input, encoding: None, raw: Vec::new(), tail: [0; 2], is_end: false }
+        Self {
+            input,
+            encoding: None,
+            raw: Vec::new(),
+            tail: [0; 2],
+            may_be_binary: false,
+            is_end: false,
+        }
     }
 
     pub(crate) fn is_utf16(&self) -> bool {
@@ -71,10 +80,12 @@ impl<R: AsyncBufRead + Unpin> Chunks<R> {
         Ok(Some(text).filter(|text| !text.is_empty()))
     }
 
-    /// Holds back a Ctrl-Z at the start of a line, until more input shows that it is data.
+    /// Holds back a Ctrl-Z that may be the marker, until more input shows that it is data.
     fn hold_back_marker(&mut self, text: &mut Vec<u8>) {
-        const MARKED: [u8; 2] = [b'\n', CTRL_Z];
-        let was_marked = self.tail == MARKED;
+        let may_be_binary = self.may_be_binary;
+        let is_marker =
+            |[before, last]: [u8; 2]| last == CTRL_Z && (before == b'\n' || !may_be_binary);
+        let was_marked = is_marker(self.tail);
         self.tail = match text[..] {
             [] => return,
             [last] => [self.tail[1], last],
@@ -83,7 +94,7 @@ impl<R: AsyncBufRead + Unpin> Chunks<R> {
         if was_marked {
             text.insert(0, CTRL_Z);
         }
-        if self.tail == MARKED {
+        if is_marker(self.tail) {
             text.pop();
         }
     }
@@ -105,7 +116,7 @@ pub(crate) struct Lines<R> {
 impl<R: AsyncBufRead + Unpin> Lines<R> {
     pub(crate) fn new(input: R) -> Self {
         Self {
-            chunks: Chunks::new(input),
+            chunks: Chunks { may_be_binary: true, ..Chunks::new(input) },
             text: Vec::new(),
             at: 0,
             line: Vec::new(),
@@ -290,6 +301,13 @@ mod tests {
                 assert_eq!(read, expected, "{input:?} by {chunk_bytes}");
             }
         }
+    }
+
+    #[tokio::test]
+    async fn text_needs_no_line_feed_before_its_ctrl_z() {
+        let mut chunks = Chunks::new(&b"1,\x1a2\x1a"[..]);
+        assert_eq!(chunks.next().await.unwrap().unwrap(), b"1,\x1a2");
+        assert_eq!(chunks.next().await.unwrap(), None);
     }
 
     #[tokio::test]

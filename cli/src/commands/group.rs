@@ -136,7 +136,8 @@ async fn check_target(
     let committed: BTreeSet<String> = committed.into_iter().map(|it| it.topic).collect();
     let topics = reset.topic.clone().map_or_else(|| committed.clone(), |only| [only].into());
     for topic in &topics {
-        Bounds::check(session, admin, topic, &reset.partitions, to).await?.check_contains(to)?;
+        let bounds = Bounds::check(session, admin, topic, &reset.partitions, to).await?;
+        bounds.check_contains(to).map_err(|it| it.context(&format!("{context} in '{topic}'")))?;
         if to == Start::Latest {
             offsets::report_open_transactions(admin, topic, &reset.partitions).await;
         }

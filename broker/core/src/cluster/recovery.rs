@@ -92,12 +92,6 @@ impl Node {
         let _claim = self.claim_recovery(self.resolve_lost_group(topic, partition)?.group).await?;
         // The previous holder may have changed the assignment.
         let lost = self.resolve_lost_group(topic, partition)?;
-        if self.has_confirmed_leader(lost.group).await {
-            // For its first ticks, a leader reports no follower as complete, so a healthy group
-            // would look lost. Wait before listing the copies, which must be current.
-            let since = self.inner.deps.clock.monotonic();
-            let _ = self.check_quorum_with_retries(lost.group, &[], since).await;
-        }
         let (found, uploads) =
             futures::join!(FoundCopies::find(self, &lost), self.find_uploads(lost.group));
         let conflict = Conflict::find(self, &lost, &found).await;
@@ -165,6 +159,15 @@ impl Node {
             salvage_from: plan.salvage.as_ref().map(|salvage| salvage.remote_to),
             keeps_members: kept.is_some(),
         };
+        // Logged first, because the recovery continues if this request is cancelled.
+        tracing::warn!(
+            group = lost.group,
+            from,
+            end_offset = plan.end_offset,
+            continues_uploads = plan.continuation.is_some(),
+            warnings = ?plan.warnings,
+            "recovering a Raft group from the copy that an operator chose"
+        );
         if from == self.id() {
             self.recover_here(&request).await?;
         } else {
@@ -175,14 +178,6 @@ impl Node {
         if let Some(conflict) = kept {
             conflict.replace_quarantined(self, lost.group).await?;
         }
-        tracing::warn!(
-            group = lost.group,
-            from,
-            end_offset = plan.end_offset,
-            continues_uploads = plan.continuation.is_some(),
-            warnings = ?plan.warnings,
-            "recovered a Raft group from the copy that an operator chose"
-        );
         Ok(())
     }
 

@@ -21,8 +21,8 @@ use crate::env;
 use crate::failure::Failure;
 use crate::output::{self, count, or_dash, table};
 
-/// How long to wait for the metadata leader. Just after `recover --metadata`, a node may not know it.
-const METADATA_LEADER_WAIT: Duration = Duration::from_secs(5);
+/// How long to wait for a leader. Just after a recovery, a node may not know it.
+const LEADER_WAIT: Duration = Duration::from_secs(5);
 /// How long the other nodes may take to adopt recovered metadata.
 const REJOIN_WAIT: Duration = Duration::from_secs(60);
 
@@ -45,6 +45,9 @@ struct Recovery {
     /// Whether the broker may have recovered the partition without confirming it.
     #[serde(skip)]
     is_in_doubt: bool,
+    /// Whether the broker has refused, perhaps because the partition is about to have a leader.
+    #[serde(skip)]
+    is_rejected: bool,
     error: Option<String>,
     /// Why the chosen copy may lack acknowledged events, apart from `silent_nodes`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -117,6 +120,7 @@ impl Recovery {
             silent_nodes: found.silent_nodes.clone(),
             recovered: false,
             is_in_doubt: false,
+            is_rejected: found.rejection.is_some(),
             error: error.map(str::to_owned),
             store: StoreView::new(&found),
             continues_uploads: false,
@@ -150,7 +154,8 @@ impl Recovery {
         let lost = Lost::Partition(&self.topic, self.partition);
         self.is_in_doubt = true;
         let outcome = admin.recover_with(lost, Some(from), choice).await;
-        self.is_in_doubt = outcome.as_ref().is_err_and(|it| it.code() != Code::InvalidArgument);
+        self.is_rejected = outcome.as_ref().is_err_and(|it| it.code() == Code::InvalidArgument);
+        self.is_in_doubt = outcome.is_err() && !self.is_rejected;
         match outcome {
             Ok(found) => {
                 (self.recovered, self.store) = (true, StoreView::new(&found));
@@ -172,7 +177,7 @@ pub(crate) async fn run(
     dry_run: bool,
 ) -> Result<(), Failure> {
     let admin = &session.connect().await?.admin();
-    let mut cluster = wait_for(session, admin, METADATA_LEADER_WAIT, has_leader).await?;
+    let mut cluster = wait_for(session, admin, LEADER_WAIT, has_leader).await?;
     // Nodes are expected to respond only if all of them have just done so.
     let mut silent_until = env::now();
     let is_everything = topic.is_none() && from.is_none();
@@ -218,23 +223,7 @@ pub(crate) async fn run(
         }
     }
     if unlisted > 0 || recoveries.iter().any(|it| it.error.is_some()) {
-        let remaining;
-        (remaining, unlisted) = candidates().await?;
-        let is_down = |it: &Recovery| {
-            remaining.iter().any(|left| {
-                !left.is_available && (&left.topic, left.partition) == (&it.topic, it.partition)
-            })
-        };
-        let listed = recoveries.len();
-        recoveries.retain(|it| {
-            it.error.is_none() || it.is_in_doubt || it.loss.conflict_offset.is_some() || is_down(it)
-        });
-        if let serving @ 1.. = listed - recoveries.len() {
-            output::notice(&format!(
-                "skipped {} to which an election or another recovery has given a leader",
-                count(serving, "partition")
-            ));
-        }
+        unlisted = drop_serving(&mut recoveries, candidates).await?;
     }
     output::show(session.format(), &recoveries, |all| recovery_table(all))?;
     let failed = recoveries.iter().filter(|it| it.error.is_some()).count();
@@ -261,6 +250,38 @@ pub(crate) async fn run(
     Ok(())
 }
 
+/// Drops the failures of partitions that have a leader by now, and returns how many without one are
+/// still unlisted. It waits a little, because nodes learn of a new leader at different times.
+async fn drop_serving(
+    recoveries: &mut Vec<Recovery>,
+    candidates: impl AsyncFn() -> Result<(Vec<Candidate>, usize), Failure>,
+) -> Result<usize, Failure> {
+    let (listed, deadline) = (recoveries.len(), env::now() + LEADER_WAIT);
+    let unlisted = loop {
+        let (remaining, unlisted) = candidates().await?;
+        let down = remaining.iter().filter(|it| !it.is_available);
+        let down = BTreeSet::from_iter(down.map(|it| (it.topic.as_str(), it.partition)));
+        recoveries.retain(|it| {
+            it.error.is_none()
+                || it.is_in_doubt
+                || it.loss.conflict_offset.is_some()
+                || down.contains(&(it.topic.as_str(), it.partition))
+        });
+        let may_change = unlisted > 0 || recoveries.iter().any(|it| it.is_rejected);
+        if !may_change || env::now() >= deadline {
+            break unlisted;
+        }
+        tokio::time::sleep(RETRY_BACKOFF).await;
+    };
+    if let serving @ 1.. = listed - recoveries.len() {
+        output::notice(&format!(
+            "skipped {} to which an election or another recovery has given a leader",
+            count(serving, "partition")
+        ));
+    }
+    Ok(unlisted)
+}
+
 /// Returns the cluster's state once it `is_ready`, or after `timeout`.
 async fn wait_for(
     session: &Session,
@@ -280,15 +301,15 @@ async fn wait_for(
 
 /// Fails unless the metadata group has a leader, which every recovery of a partition needs.
 pub(super) async fn require_metadata(session: &Session, admin: &Admin) -> Result<(), Failure> {
-    let cluster = wait_for(session, admin, METADATA_LEADER_WAIT, has_leader).await?;
+    let cluster = wait_for(session, admin, LEADER_WAIT, has_leader).await?;
     if has_leader(&cluster) { Ok(()) } else { Err(leaderless_metadata()) }
 }
 
 /// Returns once the metadata group stays without a leader, as when its replicas find a conflict.
 async fn loss_of_metadata(session: &Session, admin: &Admin) {
     loop {
-        tokio::time::sleep(METADATA_LEADER_WAIT).await;
-        let cluster = wait_for(session, admin, METADATA_LEADER_WAIT, has_leader).await;
+        tokio::time::sleep(LEADER_WAIT).await;
+        let cluster = wait_for(session, admin, LEADER_WAIT, has_leader).await;
         if cluster.is_ok_and(|it| !has_leader(&it)) {
             return;
         }

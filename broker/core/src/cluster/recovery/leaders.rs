@@ -3,10 +3,11 @@
 //! Both ask the nodes themselves, because this node learns of a new leader only some time after its
 //! election.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_wire::internal::{Fence, GetMembersRequest};
+use highwater_wire::internal::{Fence, GetMembersRequest, GroupMembers};
 use highwater_wire::v1::ReplicaCopy;
 
 use super::voters::Voters;
@@ -18,8 +19,9 @@ use crate::error::BrokerError;
 use crate::findings::format_list;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
-const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a leader may take to be elected, or to hear from its followers.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Fails while the group has a leader or could elect one, since no data needs to be given up then.
 pub(super) async fn check_is_lost(
@@ -29,9 +31,7 @@ pub(super) async fn check_is_lost(
 ) -> Result<(), String> {
     let mut others = node.other_nodes();
     others.retain(|id, _| node.is_alive(*id) || copies.iter().any(|copy| copy.node_id == *id));
-    let addresses = others.values().map(|address| Some(address.as_str())).chain([None]);
-    let leads = join_all(addresses.map(|address| leads_majority(node, lost.group, address))).await;
-    if leads.contains(&true) {
+    if is_serving(node, lost.group, &others).await {
         return Err(
             "the group has a leader and a majority of its replicas, and needs no recovery".into()
         );
@@ -50,6 +50,27 @@ pub(super) async fn check_is_lost(
     Ok(())
 }
 
+/// Whether this node or one of `others` leads a majority of complete replicas. After an election or
+/// a change of members, a leader briefly reports too few, so a group with a leader is given time.
+async fn is_serving(node: &Node, group: GroupId, others: &BTreeMap<NodeId, String>) -> bool {
+    let clock = &node.inner.deps.clock;
+    let mut deadline = None;
+    loop {
+        let addresses = others.values().map(|address| Some(address.as_str())).chain([None]);
+        let reports = join_all(addresses.map(|address| led_members(node, group, address))).await;
+        for members in reports.iter().flatten() {
+            if quorum_shortfall(members, |_| false).is_none() {
+                return true;
+            }
+            deadline.get_or_insert(clock.monotonic() + LEADER_TIMEOUT);
+        }
+        if deadline.is_none_or(|deadline| clock.monotonic() >= deadline) {
+            return false;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
 /// Waits until the replica that was recovered under `fence` leads, so that the next request does not
 /// recover the group again. Fails if one of the nodes at `addresses` knows of a later recovery, which
 /// can run while this node is paused.
@@ -59,12 +80,12 @@ pub(super) async fn confirm_recovery(
     addresses: impl IntoIterator<Item = String>,
 ) -> Result<(), BrokerError> {
     let elected = async {
-        while !leads_majority(node, fence.group_id, None).await {
-            tokio::time::sleep(ELECTION_POLL_INTERVAL).await;
+        while led_members(node, fence.group_id, None).await.is_none() {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     // The recovery is durable, however long the election takes.
-    _ = tokio::time::timeout(ELECTION_TIMEOUT, elected).await;
+    _ = tokio::time::timeout(LEADER_TIMEOUT, elected).await;
     node.fetch_peer_states(addresses).await;
     check_is_latest(node, fence)
 }
@@ -77,8 +98,8 @@ pub(super) fn check_is_latest(node: &Node, fence: Fence) -> Result<(), BrokerErr
     }
 }
 
-/// Whether the node at `address`, or else this one, leads a majority of complete replicas.
-async fn leads_majority(node: &Node, group: GroupId, address: Option<&str>) -> bool {
+/// Returns the group's members if the node at `address`, or else this one, is its confirmed leader.
+async fn led_members(node: &Node, group: GroupId, address: Option<&str>) -> Option<GroupMembers> {
     let request =
         GetMembersRequest { group_ids: vec![group], wants_proof: true, ..Default::default() };
     let response = async {
@@ -87,7 +108,5 @@ async fn leads_majority(node: &Node, group: GroupId, address: Option<&str>) -> b
             None => Some(node.led_group_members(&request).await),
         }
     };
-    let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok().flatten();
-    let led = response.map(|it| it.groups).unwrap_or_default();
-    led.iter().any(|members| quorum_shortfall(members, |_| false).is_none())
+    tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()??.groups.pop()
 }

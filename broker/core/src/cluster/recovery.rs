@@ -32,6 +32,7 @@ use highwater_wire::v1::{self, UploadsChoice};
 
 use self::conflicts::Conflict;
 use self::copies::FoundCopies;
+use self::leaders::Need;
 use self::salvage::SalvagePlan;
 use self::uploads::plan::{RecoveryPlan, SurvivingCopy};
 use self::uploads::{Uploads, describe_plan};
@@ -96,20 +97,23 @@ impl Node {
             futures::join!(FoundCopies::find(self, &lost), self.find_uploads(lost.group));
         let conflict = Conflict::find(self, &lost, &found).await;
         let mut situation = Situation { lost, found, uploads, conflict };
-        let plans = situation.plan(self, choice).await;
+        let mut plans = situation.plan(self, choice).await;
         let Situation { lost, found, conflict, .. } = &situation;
-        let rejection = match conflict {
-            None => leaders::check_is_lost(self, lost, &found.replicas.copies).await.err(),
-            Some(_) => None,
+        let need = match conflict {
+            None => leaders::find_need(self, lost, &found.replicas.copies).await,
+            Some(_) => Ok(Need::Lost),
         };
+        if let Ok(Need::Misassigned(_)) = need {
+            let warning = "may lose what is published while it runs, so stop the producers first";
+            plans.values_mut().for_each(|plan| plan.warnings.push(warning.to_owned()));
+        }
+        let rejection = need.as_ref().err().cloned();
         if from != 0 {
-            if let Some(why) = rejection {
-                return Err(recovery_error(why));
-            }
+            let need = need.map_err(recovery_error)?;
             let plan = plans.get(&from).ok_or_else(|| {
                 recovery_error(format!("node {from} has no readable copy of the group's log"))
             })?;
-            self.execute_recovery(&situation, from, plan).await?;
+            self.execute_recovery(&situation, &need, from, plan).await?;
         }
         Ok(situation.describe(&plans, rejection))
     }
@@ -117,6 +121,7 @@ impl Node {
     async fn execute_recovery(
         &self,
         Situation { lost, found, uploads, conflict }: &Situation,
+        need: &Need,
         from: NodeId,
         plan: &RecoveryPlan,
     ) -> Result<(), BrokerError> {
@@ -134,7 +139,7 @@ impl Node {
         let kept = conflict.as_ref().filter(|conflict| conflict.keeps_members(lost, from, plan));
         let replica_id = match &lost.partition {
             Some(_) if kept.is_some() => 0,
-            Some(partition) => self.assign_new_replicas(partition, from).await?,
+            Some(partition) => self.assign_new_replicas(partition, need, from).await?,
             None => self.check_versions_for_recovery().map(|()| 0)?,
         };
         let epochs = copies.iter().map(|copy| copy.leader_epoch);
@@ -206,8 +211,11 @@ impl Node {
         })
     }
 
-    fn live_other_nodes(&self) -> BTreeMap<NodeId, String> {
-        self.other_nodes().into_iter().filter(|(id, _)| self.is_alive(*id)).collect()
+    /// Returns the other nodes that may be recovering `group`. Nodes without metadata send no
+    /// heartbeats, so for that group they need not count as alive.
+    fn recovery_peers(&self, group: GroupId) -> BTreeMap<NodeId, String> {
+        let nodes = self.other_nodes().into_iter();
+        nodes.filter(|(id, _)| group == METADATA_GROUP || self.is_alive(*id)).collect()
     }
 
     /// Lists this node's copies of a Raft group's log.
@@ -239,6 +247,7 @@ impl Node {
     async fn assign_new_replicas(
         &self,
         partition: &PartitionView,
+        need: &Need,
         from: NodeId,
     ) -> Result<ReplicaId, BrokerError> {
         let group = partition.group;
@@ -248,7 +257,11 @@ impl Node {
             .map(|node| node.id)
             .filter(|node| self.is_alive(*node))
             .collect();
-        let holders = partition.target_nodes().chain(alive.iter().copied());
+        let members = match need {
+            Need::Lost => &[][..],
+            Need::Misassigned(members) => members,
+        };
+        let holders = members.iter().copied().chain(partition.target_nodes()).chain(alive.clone());
         let replicas_min = metadata.replicas_min(partition, self.inner.internal_replication_factor);
         let replicas = partition.target_nodes().count();
         let mut nodes = vec![from];
@@ -309,7 +322,7 @@ impl Node {
         let fence = Fence { group_id: group, first_replica_id, leader_epoch: request.leader_epoch };
         leaders::check_is_latest(self, fence)?;
         // Chosen now, because after a pause of this node, none would count as alive.
-        let live = self.live_other_nodes();
+        let peers = self.recovery_peers(group);
         let continuation = match request.uploads {
             Some(uploads) => Some(self.continuation(group, uploads).await?),
             None => None,
@@ -336,7 +349,7 @@ impl Node {
         if group == METADATA_GROUP {
             self.finish_metadata_recovery().await?;
         }
-        leaders::confirm_recovery(self, fence, live.into_values()).await
+        leaders::confirm_recovery(self, fence, peers.into_values()).await
     }
 
     /// Adds what the metadata says about a partition that continues from the store.

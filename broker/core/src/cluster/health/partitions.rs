@@ -97,11 +97,25 @@ impl Survey {
         (replicas - lost <= replicas / 2).then_some(lost)
     }
 
+    /// Returns a node that serves a partition because of a move that the recovered metadata lacks.
+    fn unassigned_member(&self, topic: &str, partition: &v1::Partition) -> Option<NodeId> {
+        let id_floor = self.viewpoint.state.metadata.id_floor;
+        // After a later reassignment, the leader's report may simply be out of date.
+        let is_as_recovered = |it: &&PartitionView| id_floor > 0 && it.reassignments == id_floor;
+        let holders = self.placement(topic, partition).filter(is_as_recovered)?.holders();
+        let mut serving = partition.in_sync.iter().chain([&partition.leader]).copied();
+        serving.find(|node| *node != 0 && !holders.contains(node))
+    }
+
     pub(super) fn report_partitions(&self, name: impl Fn(&str) -> String, health: &mut Health) {
         for (topic, partition) in &self.partitions {
             let (shown, number) = (name(topic), partition.partition);
             let subject = format!("{shown}/{number}");
-            health.push(self.describe_partition(topic, partition, &subject).named("topic", &shown));
+            let finding = match self.unassigned_member(topic, partition) {
+                Some(node) => misassigned(&shown, partition, node),
+                None => self.describe_partition(topic, partition, &subject),
+            };
+            health.push(finding.named("topic", &shown));
             for replica in &partition.quarantined {
                 health.push(quarantine(&subject, replica).named("topic", &shown));
             }
@@ -227,6 +241,16 @@ impl Survey {
             }
         }
     }
+}
+
+fn misassigned(topic: &str, partition: &v1::Partition, node: NodeId) -> Finding {
+    let v1::Partition { partition: number, leader, .. } = partition;
+    let cause =
+        format!("{topic}/{number} had moved to node {node}, but the recovered metadata lacks that");
+    let recover = format!("cluster recover {topic} -p {number} --from {leader}");
+    let advice = format!("stop its producers, and run 'broker-cli {recover}'");
+    let finding = Kind::PartitionLost.of_cluster(cause).advise(advice).needs_operator(true);
+    finding.remedy([Step::Run(&recover)])
 }
 
 fn alter_command(topic: &str, replicas: usize) -> String {

@@ -91,7 +91,7 @@ impl Node {
         self.inner.recovery_claims.0.lock().contains_key(&group)
     }
 
-    /// Waits until no live node is recovering a group or listing its copies, and claims it.
+    /// Waits until no other node is recovering a group or listing its copies, and claims it.
     pub(super) async fn claim_recovery(&self, group: GroupId) -> Result<Claim<'_>, BrokerError> {
         let lowest_other = || self.lowest_other_claimant(group);
         let claim = self.inner.recovery_claims.acquire(group, self.id(), lowest_other).await;
@@ -105,7 +105,7 @@ impl Node {
 
     /// A node that does not respond, or runs an older version, counts as having no claim.
     async fn lowest_other_claimant(&self, group_id: GroupId) -> Option<NodeId> {
-        let requests = self.live_other_nodes().into_iter().map(|(id, address)| async move {
+        let requests = self.recovery_peers(group_id).into_iter().map(|(id, address)| async move {
             let request = GetRecoveryClaimRequest { group_id };
             let response = self.inner.deps.calls.get_recovery_claim(&address, request);
             let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;

@@ -1,4 +1,4 @@
-//! Checks that a group is lost before a recovery, and that the recovered replica leads it afterwards.
+//! Checks that a group needs a recovery, and that the recovered replica leads it afterwards.
 //!
 //! Both ask the nodes themselves, because this node learns of a new leader only some time after its
 //! election.
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_wire::internal::{Fence, GetMembersRequest, GroupMembers};
+use highwater_wire::internal::{Fence, GetMembersRequest, GroupMember, GroupMembers};
 use highwater_wire::v1::ReplicaCopy;
 
 use super::voters::Voters;
@@ -23,18 +23,33 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// Why a group needs a recovery.
+pub(super) enum Need {
+    /// It has lost its majority, or is in conflict.
+    Lost,
+    /// It has a leader and runs on these nodes, but with members that a recovery of the metadata has
+    /// forgotten. Neither a move nor a repair can change those.
+    Misassigned(Vec<NodeId>),
+}
+
 /// Fails while the group has a leader or could elect one, since no data needs to be given up then.
-pub(super) async fn check_is_lost(
+pub(super) async fn find_need(
     node: &Node,
     lost: &LostGroup,
     copies: &[ReplicaCopy],
-) -> Result<(), String> {
+) -> Result<Need, String> {
     let mut others = node.other_nodes();
     others.retain(|id, _| node.is_alive(*id) || copies.iter().any(|copy| copy.node_id == *id));
-    if is_serving(node, lost.group, &others).await {
-        return Err(
-            "the group has a leader and a majority of its replicas, and needs no recovery".into()
-        );
+    if let Some(report) = settled_members(node, lost.group, &others).await {
+        let voters = report.members.iter().filter(|member| member.is_voter);
+        if voters.clone().any(|voter| is_forgotten(node, lost, voter)) {
+            return Ok(Need::Misassigned(voters.map(|voter| voter.node_id).collect()));
+        }
+        if has_majority(&report) {
+            let why =
+                "the group has a leader and a majority of its replicas, and needs no recovery";
+            return Err(why.to_owned());
+        }
     }
     let voters = Voters::of(node, lost);
     let is_usable =
@@ -47,25 +62,37 @@ pub(super) async fn check_is_lost(
             format_list(&usable)
         ));
     }
-    Ok(())
+    Ok(Need::Lost)
 }
 
-/// Whether this node or one of `others` leads a majority of complete replicas. After an election or
-/// a change of members, a leader briefly reports too few, so a group with a leader is given time.
-async fn is_serving(node: &Node, group: GroupId, others: &BTreeMap<NodeId, String>) -> bool {
+/// Whether a partition's member predates a recovery of the metadata, which does not know it.
+fn is_forgotten(node: &Node, lost: &LostGroup, member: &GroupMember) -> bool {
+    let Some(partition) = &lost.partition else { return false };
+    let known = [&partition.replicas, &partition.target, &partition.leaving];
+    member.replica_id < node.metadata().id_floor
+        && known.into_iter().flatten().all(|(replica, _)| *replica != member.replica_id)
+}
+
+fn has_majority(report: &GroupMembers) -> bool {
+    quorum_shortfall(report, |_| false).is_none()
+}
+
+/// Returns the group's members if this node or one of `others` leads it. After an election or a change
+/// of members, a leader briefly reports no complete majority, so it is given time.
+async fn settled_members(
+    node: &Node,
+    group: GroupId,
+    others: &BTreeMap<NodeId, String>,
+) -> Option<GroupMembers> {
     let clock = &node.inner.deps.clock;
-    let mut deadline = None;
+    let (mut last, mut deadline) = (None, None);
     loop {
         let addresses = others.values().map(|address| Some(address.as_str())).chain([None]);
         let reports = join_all(addresses.map(|address| led_members(node, group, address))).await;
-        for members in reports.iter().flatten() {
-            if quorum_shortfall(members, |_| false).is_none() {
-                return true;
-            }
-            deadline.get_or_insert(clock.monotonic() + LEADER_TIMEOUT);
-        }
-        if deadline.is_none_or(|deadline| clock.monotonic() >= deadline) {
-            return false;
+        last = reports.into_iter().flatten().max_by_key(has_majority).or(last);
+        let deadline = *deadline.get_or_insert(clock.monotonic() + LEADER_TIMEOUT);
+        if last.as_ref().is_none_or(has_majority) || clock.monotonic() >= deadline {
+            return last;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

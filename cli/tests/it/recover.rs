@@ -334,7 +334,13 @@ fn health_names_the_recovery_of_a_partition_whose_move_the_metadata_has_lost() {
             run("cluster recover --metadata --from 3").status.success()
         }));
     });
-    [0, 1, 3, 4].into_iter().for_each(|index| runtime.block_on(cluster.start_node(index)));
+    // The only known replica of `single` is on the node that stays down at first.
+    [1, 3, 4].into_iter().for_each(|index| runtime.block_on(cluster.start_node(index)));
+    runtime.block_on(until("the finding", || async {
+        stdout(&run("cluster health")).contains("single/0 has a replica on node 2")
+    }));
+    assert!(run_ok("cluster recover single --all --dry-run").contains("stop the producers"));
+    runtime.block_on(cluster.start_node(0));
 
     for (topic, _, after) in moves {
         let command = format!("cluster recover {topic} -p 0 --from ");

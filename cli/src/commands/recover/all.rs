@@ -428,7 +428,10 @@ async fn candidates_in(
     let described =
         session.with_timeout(&format!("describing '{topic}'"), admin.get_topic(&topic)).await?;
     let candidates = described.partitions.iter().filter_map(|it| {
-        let (key, is_available) = ((topic.clone(), it.partition), it.offsets().is_some());
+        // A leader that recovered metadata does not list responds only to some requests.
+        let is_assigned = it.leader.is_some_and(|leader| it.replicas.contains(&leader));
+        let (key, is_available) =
+            ((topic.clone(), it.partition), is_assigned && it.offsets().is_some());
         let is_suspect = !is_available || !it.quarantined.is_empty() || blocked.contains(&key);
         is_suspect.then_some(Candidate { topic: key.0, partition: key.1, is_available })
     });

@@ -44,6 +44,11 @@ impl Survey {
             let is_leaderless = faults.is_leaderless(&partition);
             self.availability.leaderless_partitions += usize::from(is_leaderless);
             self.under_replicated += u32::from(!is_leaderless);
+            // The faults of its assigned nodes say nothing about a partition that runs elsewhere.
+            if self.unassigned_member(&topic, &partition).is_some() {
+                self.partitions.push((topic, partition));
+                continue;
+            }
             self.outages.iter_mut().for_each(|it| it.count(&topic, &partition, is_leaderless));
             let is_lost = is_leaderless && self.lost_majority(&topic, &partition).is_some();
             if is_lost || !faults.explain(&partition) {
@@ -97,12 +102,19 @@ impl Survey {
         (replicas - lost <= replicas / 2).then_some(lost)
     }
 
+    /// Returns a partition's placement if that is from recovered metadata, and so may lack a move.
+    fn recovered_placement(
+        &self,
+        topic: &str,
+        partition: &v1::Partition,
+    ) -> Option<&PartitionView> {
+        let id_floor = self.viewpoint.state.metadata.id_floor;
+        self.placement(topic, partition).filter(|it| id_floor > 0 && it.reassignments == id_floor)
+    }
+
     /// Returns a node that serves a partition because of a move that the recovered metadata lacks.
     fn unassigned_member(&self, topic: &str, partition: &v1::Partition) -> Option<NodeId> {
-        let id_floor = self.viewpoint.state.metadata.id_floor;
-        // After a later reassignment, the leader's report may simply be out of date.
-        let is_as_recovered = |it: &&PartitionView| id_floor > 0 && it.reassignments == id_floor;
-        let holders = self.placement(topic, partition).filter(is_as_recovered)?.holders();
+        let holders = self.recovered_placement(topic, partition)?.holders();
         let mut serving = partition.in_sync.iter().chain([&partition.leader]).copied();
         serving.find(|node| *node != 0 && !holders.contains(node))
     }
@@ -154,10 +166,18 @@ impl Survey {
             Kind::PartitionLeaderless.of_cluster(cause)
         } else {
             let usable = replicas.iter().filter(|it| !is_dead(**it) && !is_quarantined(**it));
+            let (usable, majority) = (usable.count(), count / 2 + 1);
+            if usable >= majority && self.recovered_placement(topic, partition).is_some() {
+                let cause = format!(
+                    "{subject} has no leader, and the recovered metadata may lack its last move"
+                );
+                let advice =
+                    "if that lasts, start all nodes, or run 'broker-cli cluster recover --all'";
+                let finding = Kind::PartitionLeaderless.of_cluster(cause).advise(advice);
+                return finding.remedy([Step::Run("cluster recover --all")]);
+            }
             Kind::PartitionLeaderless.of_cluster(format!(
-                "{subject} has no leader: {} of {count} replicas alive, and a majority of {} is needed",
-                usable.count(),
-                count / 2 + 1
+                "{subject} has no leader: {usable} of {count} replicas alive, and a majority of {majority} is needed"
             ))
         }
     }
@@ -246,7 +266,7 @@ impl Survey {
 fn misassigned(topic: &str, partition: &v1::Partition, node: NodeId) -> Finding {
     let v1::Partition { partition: number, leader, .. } = partition;
     let cause =
-        format!("{topic}/{number} had moved to node {node}, but the recovered metadata lacks that");
+        format!("{topic}/{number} has a replica on node {node} that the recovered metadata lacks");
     let recover = format!("cluster recover {topic} -p {number} --from {leader}");
     let advice = format!("stop its producers, and run 'broker-cli {recover}'");
     let finding = Kind::PartitionLost.of_cluster(cause).advise(advice).needs_operator(true);

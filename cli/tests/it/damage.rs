@@ -153,8 +153,13 @@ fn a_node_that_returns_after_a_salvage_has_the_events_of_its_gaps() {
     nodes.restart(&[0, 1], || ());
     nodes.until_output("cluster recover --all --dry-run", "damaged events at offsets 1, 3");
     nodes.run_ok("cluster recover --all");
+    // The node may repair its replica before it learns of the recovery, so keep a damaged copy too.
+    nodes.set_copy_aside(2);
     nodes.restart(&[2], || ());
     nodes.until_output("cluster lost-events", "1 to 1, and any that the copy's damage hides\n");
+    nodes.runtime.block_on(until("the replica being set aside", || async {
+        stdout(&nodes.run("cluster lost-events")).matches("1 to 1").count() == 2
+    }));
     let printed = nodes.run("cluster lost-events orders -p0");
     assert!(stderr(&printed).contains("some of its events may be missing"), "{printed:?}");
     let lost: Value = serde_json::from_slice(&printed.stdout).unwrap();

@@ -163,7 +163,8 @@ async fn errors_and_raw_payloads_pass_through_unchanged() {
     let handler = |request: Payload| async move {
         match &request.value[..] {
             b"fail" => Err(ServiceError::new("OUT_OF_STOCK", "no tea")),
-            b"panic" => panic!("injected handler panic"),
+            // Skips the panic hook, whose backtrace can take longer than the request's timeout.
+            b"panic" => std::panic::resume_unwind(Box::new("injected handler panic")),
             _ => Ok(Payload { headers: request.headers, ..Payload::from(&b"\xff\x00"[..]) }),
         }
     };

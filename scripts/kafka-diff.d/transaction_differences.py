@@ -87,10 +87,13 @@ INTENDED = [
         highwater=(48,),
         reason="Kafka sometimes returns TRANSACTION_ABORTABLE to a request version that does not know it",
     ),
-    Intended(
-        "Produce v11 *without adding, current epoch, *.error_code",
-        kafka=(48,),
-        highwater=(120,),
-        reason="Kafka verifies concurrent requests together, and chooses this code by the version of one of them",
+    *(
+        Intended(
+            f"{request} *without adding, current epoch, *.error_code",
+            kafka=(48,),
+            highwater=(120,),
+            reason="Kafka verifies concurrent requests together, and chooses this code by the version of one of them",
+        )
+        for request in ("Produce v11", "TxnOffsetCommit v4")
     ),
 ]

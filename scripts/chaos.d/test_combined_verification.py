@@ -92,6 +92,15 @@ class FalseAlarmTest(Case):
             check_false_alarms(failed, truth(A, B, C)), "equal topics are reported as different (1): t"
         )
 
+    def test_only_a_log_refutes_skipped_offsets(self):
+        alarm = "equal topics are reported as different (1): t"
+        equal, skipped = truth(A, B, C), report(finding("skipped_offsets", 8))
+        self.assert_finds(check_false_alarms(skipped, equal), alarm)
+        equal.source.logs.clear()
+        equal.copy.logs.clear()
+        self.assert_finds(check_false_alarms(skipped, equal))
+        self.assert_finds(check_false_alarms(report(finding("topic_recreated")), equal), alarm)
+
     def test_count_is_exact_if_current_and_otherwise_a_lower_bound(self):
         def count(reported, current):
             return check_false_alarms(report(finding("unmirrored_offsets", reported), current=current), truth(A))

@@ -156,9 +156,11 @@ def check_waiting(report: Any, truth: Truth) -> Iterator[str]:
 def check_false_alarms(report: Any, truth: Truth) -> Iterator[str]:
     """Whatever is reported as missing is missing. The copy must not have grown since the report."""
     different = truth.different_topics()
+    # Retention may overtake a mirror whose node was killed, and only a topic's log could refute that.
+    skipped = named_topics(report, {"skipped_offsets"}) & truth.source.logs.keys()
+    reported = named_topics(report, DIFFERENCES - {"skipped_offsets"}) | skipped
     yield from violation(
-        "equal topics are reported as different",
-        sorted(named_topics(report, DIFFERENCES) - different),
+        "equal topics are reported as different", sorted(reported - different)
     )
     failed = named_topics(report, {"topic_failed"})
     for it in findings_of(report, SHORTFALLS):

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use highwater_client::shell::quote;
+use highwater_client::shell::{self, quote};
 use highwater_client::{Acl, AclOperation, AclResourceType, AdminError, Code};
 use serde::{Deserialize, Serialize};
 
@@ -137,11 +137,8 @@ pub(crate) fn describe(acl: &Acl) -> String {
 
 /// Returns the `acl add` or `acl remove` command for exactly this rule.
 pub(crate) fn command(verb: &str, acl: &Acl) -> String {
-    // With `=`, a value that starts with a dash is not mistaken for an option.
-    let option = |name: &str, value: &str| match value.starts_with('-') {
-        true => format!(" --{name}={}", quote(value)),
-        false => format!(" --{name} {}", quote(value)),
-    };
+    let option =
+        |name: &str, value: &str| format!(" {}", shell::option(&format!("--{name}"), value));
     let mut command = format!("broker-cli acl {verb}");
     command += &option("principal", &acl.principal);
     command += &option(permission(acl), acl.operation.as_str());

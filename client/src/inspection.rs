@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 #[doc(hidden)]
-pub use highwater_wire::deletion::{DESTRUCTIVE_QUEUE_KEYS, DESTRUCTIVE_TOPIC_KEYS};
+pub use highwater_wire::deletion::{
+    DEAD_LETTER_KEYS, DESTRUCTIVE_QUEUE_KEYS, DESTRUCTIVE_TOPIC_KEYS,
+};
 use highwater_wire::v1;
 use highwater_wire::v1::loss_service_preview_request::Change as ConsumerChange;
 use highwater_wire::v1::preview_loss_request::Change as WireChange;

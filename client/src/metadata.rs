@@ -476,9 +476,8 @@ impl State {
                 false => Err(topic_id_conflict(topic)),
             };
         }
-        let text = format!(
-            "topic '{topic}' does not exist; create it with 'broker-cli topic create {topic}'"
-        );
+        let create = crate::shell::command("broker-cli topic create", topic, "");
+        let text = format!("topic '{topic}' does not exist; create it with '{create}'");
         let mut unknown = Refusal::local(reason::UNKNOWN_TOPIC, Code::NotFound, text);
         unknown.metadata.insert("topic".to_owned(), topic.to_owned());
         let unknown = tally.any_response_lacks_topic.then_some(unknown);

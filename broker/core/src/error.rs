@@ -12,6 +12,7 @@ mod schema;
 mod transaction;
 
 use highwater_wire::batch::BatchError;
+use highwater_wire::shell;
 
 pub use self::argument::Argument;
 pub use self::capacity::CapacityLimit;
@@ -30,7 +31,10 @@ use crate::ids::NodeId;
 #[non_exhaustive]
 pub enum BrokerError {
     /// No topic has this name.
-    #[error("topic '{topic}' does not exist; create it with 'broker-cli topic create {topic}'")]
+    #[error(
+        "topic '{topic}' does not exist; create it with '{}'",
+        shell::command("broker-cli topic create", topic, "")
+    )]
     UnknownTopic {
         /// The requested topic.
         topic: String,

@@ -145,12 +145,10 @@ impl Finding {
     /// Suggests a subcommand of `broker-cli` that shows more. Its last argument is the subject.
     pub fn command(mut self, subcommand: &str) -> Self {
         let name = &self.message.name;
-        let separator = match (subcommand.ends_with('='), name.starts_with('-')) {
-            (true, _) => "",
-            (false, true) => " -- ",
-            (false, false) => " ",
+        self.message.command = match subcommand.ends_with('=') {
+            true => format!("broker-cli {subcommand}{}", shell::quote(name)),
+            false => shell::command(&format!("broker-cli {subcommand}"), name, ""),
         };
-        self.message.command = format!("broker-cli {subcommand}{separator}{}", shell::quote(name));
         self
     }
 

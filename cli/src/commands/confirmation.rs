@@ -10,10 +10,12 @@ use crate::failure::Failure;
 use crate::output::{is_interactive, notice};
 
 impl Session {
-    /// Asks on the terminal, unless `--yes` was given. `loss` completes a sentence that begins with
-    /// "This". The prompt names the cluster, because a leftover variable may have selected it.
+    /// Asks on the terminal, or with `--yes` only prints `loss`, which completes a sentence that begins
+    /// with "This". The prompt names the cluster, because a leftover variable may have selected it.
     pub(super) fn confirm(&self, loss: &str) -> Result<(), Failure> {
         if self.yes {
+            // An interrupted command could not report the loss later.
+            notice(&format!("this {}", escape::line(loss)));
             return Ok(());
         }
         if !is_interactive() {
@@ -32,15 +34,6 @@ impl Session {
             "y" | "Y" | "yes" => Ok(()),
             _ => Err(Failure::error("nothing was done")),
         }
-    }
-
-    /// Like [`Self::confirm`], but with `--yes` prints the loss, which an interrupted command could
-    /// not report later.
-    pub(super) fn confirm_or_state(&self, loss: &str) -> Result<(), Failure> {
-        if self.yes {
-            notice(&format!("this {}", escape::line(loss)));
-        }
-        self.confirm(loss)
     }
 
     /// Prints the `effect` of a command, for `--dry-run`.

@@ -173,8 +173,8 @@ pub(super) async fn dismiss(
     all: Letters,
     args: &LetterArgs,
 ) -> Result<(), Failure> {
-    if args.ranges.is_empty() && !output::is_interactive() {
-        session.confirm("gives up on the waiting dead letters")?;
+    if args.ranges.is_empty() && (session.yes || !output::is_interactive()) {
+        session.confirm("gives up on the selected dead letters")?;
     }
     let admin = session.connect().await?.admin();
     let selected = confirm_selection(session, &admin, "gives up on", all, args).await?;

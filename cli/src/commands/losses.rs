@@ -13,7 +13,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::{is_interactive, notice};
 
 /// The longest that a preview delays its command.
-pub(super) const PREVIEW_TIMEOUT: Duration = Duration::from_secs(8);
+const PREVIEW_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Prints what `change` would destroy, for `--dry-run`. Fails if that is unknown.
 pub(super) async fn dry_run(session: &Session, change: Change) -> Result<(), Failure> {
@@ -37,7 +37,7 @@ pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<()
         Err(failure) => unchecked(&change, &failure),
     };
     warn(&preview);
-    session.confirm_or_state(&preview.summary)
+    session.confirm(&preview.summary)
 }
 
 /// Returns the broker's preview, or else an incomplete one that explains why there is none.
@@ -79,9 +79,9 @@ pub(super) async fn request(admin: &Admin, change: &Change) -> Result<LossPrevie
     in_time(admin.preview_loss(change.clone())).await
 }
 
-async fn in_time(
-    preview: impl Future<Output = Result<LossPreview, AdminError>>,
-) -> Result<LossPreview, Failure> {
+pub(super) async fn in_time<T>(
+    preview: impl Future<Output = Result<T, AdminError>>,
+) -> Result<T, Failure> {
     match tokio::time::timeout(PREVIEW_TIMEOUT, preview).await {
         Ok(response) => Ok(response?),
         Err(_) => Err(Failure::error(format!("no response within {PREVIEW_TIMEOUT:?}"))),

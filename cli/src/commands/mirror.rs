@@ -3,6 +3,7 @@
 mod switch;
 
 use highwater_client::mirror::{Mirror, MirroredTopic};
+use highwater_client::shell;
 use highwater_client::{Admin, escape, quantity, reason, topic_patterns};
 use serde_json::json;
 
@@ -20,9 +21,8 @@ pub(crate) async fn run(session: &Session, subcommand: args::Mirror) -> Result<(
             let mirror =
                 session.with_timeout(&format!("creating mirror '{name}'"), created).await?;
             warn_about_problems(&mirror);
-            let summary = format!(
-                "created mirror {name}; 'broker-cli mirror describe {name}' shows its progress"
-            );
+            let describe = shell::command("broker-cli mirror describe", &name, "");
+            let summary = format!("created mirror {name}; '{describe}' shows its progress");
             report(session, &mirror, &summary)
         }
         args::Mirror::Alter(MirrorDefinition { name, topics }) => {

@@ -4,9 +4,8 @@ use std::ops::Range;
 
 use highwater_client::{Admin, Start, reason};
 
-use super::Session;
 use super::consume::blocked;
-use super::losses::PREVIEW_TIMEOUT;
+use super::{Session, losses};
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{list, notice};
@@ -132,13 +131,22 @@ pub(super) fn report_future_time(to: Start) {
 /// Reports the partitions in which `end` is the start of an open transaction, since the events after
 /// it are then not skipped. The command does not depend on this lookup.
 pub(super) async fn report_open_transactions(admin: &Admin, topic: &str, partitions: &[u32]) {
-    let found = tokio::time::timeout(PREVIEW_TIMEOUT, blocked::in_topic(admin, topic, partitions));
-    let Ok(Ok(blocked)) = found.await else { return };
+    let blocked = match losses::in_time(blocked::in_topic(admin, topic, partitions)).await {
+        Ok(blocked) => blocked,
+        Err(failure) => return warn_of_unknown_end(&failure),
+    };
     let ends = Vec::from_iter(blocked.iter().map(|(at, end)| format!("{end} in {topic}/{at}")));
     if !ends.is_empty() {
         notice(&format!(
             "note: 'end' stops at an open transaction, and skips no events from offset {}",
             list(&ends)
         ));
+    }
+}
+
+/// Warns that open transactions could not be looked up. The command itself reports a wrong name.
+pub(super) fn warn_of_unknown_end(failure: &Failure) {
+    if failure.exit_code() != Exit::NotFound as u8 {
+        notice(&format!("warning: 'end' may stop at an open transaction: {}", failure.message()));
     }
 }

@@ -22,6 +22,7 @@ use std::time::Duration;
 use futures::future::{Fuse, FusedFuture};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
+use highwater_client::shell;
 use highwater_client::{
     Ack, Acks, Compression, Producer, Record, SendError, Ticket, Transaction, reason,
 };
@@ -338,8 +339,8 @@ impl<'a> Publisher<'a> {
             (0, 0) => error,
             (0, _) => error.and_hint(position.resume_hint("written")),
             (written_after, _) => error.and_hint(format!(
-                "all earlier events were written, and {written_after} after it: check with 'broker-cli consume {}'",
-                self.report.topic
+                "all earlier events were written, and {written_after} after it: check with '{}'",
+                shell::command("broker-cli consume", &self.report.topic, "")
             )),
         };
         Some(error)

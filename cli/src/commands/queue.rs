@@ -17,7 +17,7 @@ use highwater_client::{Admin, Code, Start, reason};
 use serde_json::json;
 
 use super::losses::{self, confirm_loss};
-use super::offsets::{Bounds, report_future_time, report_open_transactions};
+use super::offsets::{Bounds, report_future_time, report_open_transactions, warn_of_unknown_end};
 use super::queue_update::QueueUpdate;
 use super::{Session, dead_letters, report};
 use crate::args::{self, MessageArgs};
@@ -386,10 +386,11 @@ async fn seek(
         if is_dry_run {
             bounds.check_contains(to)?;
         }
-    } else if to == Start::Latest
-        && let Ok(queue) = session.with_timeout("looking up the queue", admin.get_queue(name)).await
-    {
-        report_open_transactions(&admin, &queue.topic, partition.as_slice()).await;
+    } else if to == Start::Latest {
+        match losses::in_time(admin.get_queue(name)).await {
+            Ok(queue) => report_open_transactions(&admin, &queue.topic, partition.as_slice()).await,
+            Err(failure) => warn_of_unknown_end(&failure),
+        }
     }
     let change = Change::SeekQueue { queue: name.to_owned(), partition, to };
     if is_dry_run {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use highwater_client::feature_level;
-use highwater_client::inspection::{Change, DESTRUCTIVE_QUEUE_KEYS, LossPreview};
+use highwater_client::inspection::{Change, DEAD_LETTER_KEYS, DESTRUCTIVE_QUEUE_KEYS, LossPreview};
 use highwater_client::queue::{Browse, MessageState, Queue, WaitingMessages};
 use highwater_client::{Admin, AdminError, escape};
 
@@ -15,8 +15,6 @@ use crate::failure::{Exit, Failure};
 use crate::output::{self, notice};
 
 const FILTER: &str = "filter";
-/// The settings that decide whether a queue has a dead-letter topic, and which.
-const DEAD_LETTER_KEYS: [&str; 2] = ["on_failure", "dead_letter_topic"];
 /// The kind of the finding that counts the messages which a new filter does not match.
 const UNMATCHED_KIND: &str = "unmatched_messages";
 /// The most messages that brokers list in one page.
@@ -57,6 +55,8 @@ pub(crate) struct QueueUpdate {
     /// `None` if the change needs no decision, or the cluster can only discard.
     waiting: Option<WaitingMessages>,
     unmatched: Unmatched,
+    /// The queue after the change, if the preview has needed that.
+    planned: Option<Queue>,
     /// What the other settings destroy, if anything.
     other_losses: Option<LossPreview>,
 }
@@ -84,6 +84,7 @@ impl QueueUpdate {
             unset,
             waiting: None,
             unmatched,
+            planned: None,
             other_losses: None,
         };
         if !keys.iter().any(|key| is_destructive(key)) {
@@ -118,7 +119,7 @@ impl QueueUpdate {
         if sets_filter {
             update.decide_waiting(session, admin, filter, discards_waiting).await?;
         }
-        Ok(update)
+        Ok(Self { planned: Some(planned), ..update })
     }
 
     /// Fails if the broker would reject the update. Returns the dead-letter topic that it creates.
@@ -127,15 +128,23 @@ impl QueueUpdate {
         session: &Session,
         admin: &Admin,
     ) -> Result<Option<String>, Failure> {
-        let planned = self.plan(session, admin).await?;
-        let mut keys = self.set.iter().map(|(key, _)| key).chain(&self.unset);
-        let is_chosen = keys.any(|key| DEAD_LETTER_KEYS.contains(&key.as_str()));
-        let Some(topic) = planned.dead_letter_topic().filter(|_| is_chosen) else {
-            return Ok(None);
+        let Some(planned) = &self.planned else {
+            return self.plan(session, admin).await.map(|_| None);
         };
-        let found = session.with_timeout("looking up the topic", admin.get_topic(topic)).await;
-        let is_missing = found.is_err_and(|it| it.exit_code() == Exit::NotFound as u8);
-        Ok(is_missing.then(|| topic.to_owned()))
+        let Some(topic) = planned.dead_letter_topic() else { return Ok(None) };
+        if !self.set.iter().any(|(key, _)| DEAD_LETTER_KEYS.contains(&key.as_str())) {
+            let current = session.with_timeout("looking up the queue", admin.get_queue(&self.name));
+            if current.await?.dead_letter_topic() == Some(topic) {
+                return Ok(None);
+            }
+        }
+        let context = format!("this may create the dead-letter topic '{topic}'");
+        match session.with_timeout(&context, admin.get_topic(topic)).await {
+            Ok(_) => {}
+            Err(it) if it.exit_code() == Exit::NotFound as u8 => return Ok(Some(topic.to_owned())),
+            Err(failure) => notice(&format!("warning: {}", failure.message())),
+        }
+        Ok(None)
     }
 
     async fn plan(&self, session: &Session, admin: &Admin) -> Result<Queue, Failure> {
@@ -161,8 +170,7 @@ impl QueueUpdate {
             return Ok(());
         }
         if self.unmatched.is_partial && self.unmatched.count == 0 {
-            let listed = count_by_listing(admin, &self.name, filter);
-            if let Ok(Ok(count)) = tokio::time::timeout(losses::PREVIEW_TIMEOUT, listed).await {
+            if let Ok(count) = losses::in_time(count_by_listing(admin, &self.name, filter)).await {
                 self.unmatched = Unmatched { count, is_partial: false };
             }
         }

@@ -220,7 +220,7 @@ pub(crate) async fn run(
     if is_dry_run {
         return session.preview(&loss);
     }
-    session.confirm_or_state(&loss)?;
+    session.confirm(&loss)?;
     let recovered = admin.recover_with(lost, Some(from), choice).await;
     let mut recovered =
         recovered.map_err(|error| Failure::from(error).context(&format!("recovering {name}")))?;

@@ -82,6 +82,8 @@ fn previews_fail_like_their_commands_and_surprises_are_reported() {
             0,
             "creates the dead-letter topic 'x'",
         ),
+        ("queue purge jobs --yes", 0, "this discards 0 events of queue 'jobs'"),
+        ("queue skip jobs --all --yes", 0, "this discards the stuck events"),
         ("topic delete orders --yes", 0, "all its events: 2"),
     ] {
         assert_exit(&cluster.cli(&Vec::from_iter(line.split(' '))), code, text);

@@ -10,6 +10,7 @@ use highwater_testing::until;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
+use crate::secured::SecuredCluster;
 use crate::{stderr, stdout};
 
 /// Starts a broker with the queue `jobs` of the topic `orders`, which has these `KEY:VALUE` lines.
@@ -178,6 +179,23 @@ fn backlog_and_dead_letters_are_searched_and_discarded() {
     let listed = &run("queue list --search JOB")[0];
     let keys = ["acknowledged", "purged", "waiting_dead_letters", "finished"];
     assert_eq!(keys.map(|key| &listed[key]), [0, 2, 1, 4]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn seek_to_the_end_warns_if_it_cannot_look_for_open_transactions() {
+    let secured = SecuredCluster::start().await;
+    secured.run_ok(1, &["topic", "create", "orders"]);
+    secured.run_ok(1, &["queue", "create", "jobs", "--topic", "orders"]);
+    secured.run_ok(1, &["user", "add", "eve", "--may", "admin queue jobs"]);
+    let key = secured.run_ok(1, &["user", "key", "add", "eve"]);
+    std::fs::write(secured.dir.path().join("key"), key).unwrap();
+    secured.run_ok(1, &["auth", "on"]);
+    let seek = Vec::from_iter("queue seek jobs --to end --yes --api-key-file key".split(' '));
+    until("the warning", || async {
+        let output = secured.cli(&secured.cluster.servers(), &seek);
+        output.status.success() && stderr(&output).contains("may stop at an open transaction")
+    })
+    .await;
 }
 
 #[test]

@@ -336,11 +336,19 @@ fn health_names_the_recovery_of_a_partition_whose_move_the_metadata_has_lost() {
     });
     // The only known replica of `single` is on the node that stays down at first.
     [1, 3, 4].into_iter().for_each(|index| runtime.block_on(cluster.start_node(index)));
-    runtime.block_on(until("the finding", || async {
-        stdout(&run("cluster health")).contains("single/0 has a replica on node 2")
+    let findings = [
+        "single/0 has a replica on node 2",
+        "Publishing and consuming still work on all partitions",
+        "has caught up, but cannot vote until node 1 is back or removed",
+    ];
+    runtime.block_on(until("the findings", || async {
+        let health = stdout(&run("cluster health"));
+        findings.iter().all(|finding| health.contains(finding))
     }));
     assert!(run_ok("cluster recover single --all --dry-run").contains("stop the producers"));
     runtime.block_on(cluster.start_node(0));
+    // This move cannot finish, and must not hide the remedy.
+    run_ok("cluster move single -p 0 --to 2");
 
     for (topic, _, after) in moves {
         let command = format!("cluster recover {topic} -p 0 --from ");

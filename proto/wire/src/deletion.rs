@@ -27,6 +27,10 @@ pub const DESTRUCTIVE_TOPIC_KEYS: &[&str] = &[
 pub const DESTRUCTIVE_QUEUE_KEYS: &[&str] =
     &["dead_letter_topic", "filter", "max_deliveries", "on_failure", "retention"];
 
+/// The settings of a queue that choose its dead-letter topic. Setting one creates a missing topic.
+#[doc(hidden)]
+pub const DEAD_LETTER_KEYS: &[&str] = &["dead_letter_topic", "on_failure"];
+
 /// The records that a change of a topic's configuration would delete.
 ///
 /// On the wire it is a list of `name=number` pairs, separated by commas.

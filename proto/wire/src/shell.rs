@@ -30,6 +30,25 @@ pub fn quote(text: &str) -> Cow<'_, str> {
     (quoted + "'").into()
 }
 
+/// Returns a command line whose first argument is `name`. `rest` is empty or starts with a space, and
+/// holds the other arguments before any options. A name that looks like an option follows `--`.
+#[doc(hidden)]
+pub fn command(command: &str, name: &str, rest: &str) -> String {
+    let quoted = quote(name);
+    if !name.starts_with('-') {
+        return format!("{command} {quoted}{rest}");
+    }
+    let (arguments, options) = rest.split_at(rest.find(" -").unwrap_or(rest.len()));
+    format!("{command}{options} -- {quoted}{arguments}")
+}
+
+/// Returns an option with its value, which follows `=` if it looks like an option itself.
+#[doc(hidden)]
+pub fn option(name: &str, value: &str) -> String {
+    let separator = if value.starts_with('-') { '=' } else { ' ' };
+    format!("{name}{separator}{}", quote(value))
+}
+
 /// Returns `text` unchanged if it is printable, and quoted otherwise.
 pub fn printable(text: &str) -> Cow<'_, str> {
     if text.chars().all(is_printable) { text.into() } else { quote(text) }
@@ -46,6 +65,15 @@ mod tests {
     use std::process::Command;
 
     use super::*;
+
+    #[test]
+    fn name_that_looks_like_an_option_follows_the_options() {
+        assert_eq!(command("trim", "a b", " -p 1"), "trim 'a b' -p 1");
+        assert_eq!(command("trim", "-a", " -p 1"), "trim -p 1 -- -a");
+        assert_eq!(command("register", "-a", " FILE --type x"), "register --type x -- -a FILE");
+        assert_eq!(command("delete", "--all", ""), "delete -- --all");
+        assert_eq!([option("--to", "-1"), option("--to", "a b")], ["--to=-1", "--to 'a b'"]);
+    }
 
     #[test]
     fn quoted_arguments_round_trip_through_a_shell() {

@@ -5,6 +5,7 @@
 //! is one finding, however many partitions it affects.
 
 mod cutoff;
+mod lost_moves;
 mod minority;
 mod node_faults;
 mod outages;
@@ -18,12 +19,13 @@ use std::collections::{BTreeMap, HashSet};
 use highwater_wire::v1;
 
 pub use self::cutoff::Cutoff;
+use self::lost_moves::LostMove;
 pub use self::minority::Minority;
 use self::outages::Outage;
 pub use self::outages::{Availability, DeadNode};
 use self::reports::{AddressProbes, NodeReports, Silence};
 use super::NodeId;
-use super::membership::majority::MetadataVoters;
+use super::membership::majority::{MemberReports, MetadataVoters};
 use super::node::Node;
 use super::placement::ClusterState;
 use crate::findings::{Finding, Kind, Severity, Step, format_list};
@@ -46,6 +48,8 @@ pub struct Observations {
     pub minority: Option<Minority>,
     /// All partitions, grouped by topic.
     pub partitions: Vec<(String, v1::Partition)>,
+    /// Of the partitions whose last move a recovery of the metadata may have lost.
+    pub members: MemberReports,
 }
 
 /// What the surveying node knows by itself.
@@ -68,6 +72,7 @@ pub struct Survey {
     findings: Vec<v1::HealthFinding>,
     /// The partitions with a problem that no other explains, each with its topic's name.
     partitions: Vec<(String, v1::Partition)>,
+    lost_moves: Vec<LostMove>,
     availability: Availability,
     under_replicated: u32,
     /// The topics that cannot lose a node, by their fewest replicas.
@@ -153,13 +158,20 @@ impl Survey {
         observed: Observations,
         suspects: Option<&PartitionNames<'_>>,
     ) -> Self {
-        let Observations { metadata_group, nodes, probes, minority, partitions, .. } = observed;
+        let Observations { metadata_group, mut nodes, probes, minority, mut partitions, .. } =
+            observed;
+        for &node in &observed.members.unresponsive {
+            if !nodes.has_failed(node) {
+                nodes.unresponsive.push(node);
+            }
+        }
         let mut survey = Self {
             viewpoint,
             minority,
             outages: Vec::new(),
             findings: Vec::new(),
             partitions: Vec::new(),
+            lost_moves: Vec::new(),
             availability: Availability::default(),
             under_replicated: 0,
             fragile_topics: BTreeMap::new(),
@@ -174,6 +186,7 @@ impl Survey {
                 let wrong = probes.wrong_directories.iter().find(|(id, _)| *id == node.id);
                 survey.outages.push(Outage::new(node.clone(), wrong.map(|(_, it)| *it)));
             }
+            survey.find_lost_moves(&mut partitions, &observed.members);
             survey.examine_partitions(&nodes, partitions, suspects);
         }
         if let Some(minority) = minority {
@@ -232,7 +245,8 @@ impl Survey {
 
     /// Returns the partitions with a problem of their own.
     pub fn suspects(&self) -> PartitionNames<'_> {
-        self.partitions.iter().map(|(topic, it)| (&**topic, it.partition)).collect()
+        let moved = self.lost_moves.iter().map(|it| (&*it.topic, it.partition));
+        self.partitions.iter().map(|(topic, it)| (&**topic, it.partition)).chain(moved).collect()
     }
 
     /// Returns the findings for a user to whom each topic has its `name`.
@@ -255,6 +269,7 @@ impl Survey {
         health.dead_nodes = dead_nodes.collect();
         let shown = self.obstacles.iter().filter(|it| it.kind != Kind::BalancingWaits);
         health.report.findings.extend(shown.map(|it| it.reported(&name)));
+        self.report_lost_moves(&name, &mut health);
         self.report_partitions(&name, &mut health);
         health.limit_problems();
         for finding in state.changes(members_change.clone(), &name) {

@@ -48,6 +48,12 @@ impl PeerError {
             metadata: std::collections::BTreeMap::new(),
         }
     }
+
+    /// Whether the node lacks the method.
+    #[doc(hidden)]
+    pub fn is_unimplemented(&self) -> bool {
+        matches!(self, Self::Refused { reason, .. } if reason == "UNIMPLEMENTED")
+    }
 }
 
 macro_rules! define_trait {

@@ -11,6 +11,7 @@ pub(super) mod fences;
 pub(super) mod fencing;
 mod leaders;
 mod metadata;
+mod peers;
 pub(super) mod pull;
 pub(super) mod repair;
 pub(super) mod replacement;
@@ -209,13 +210,6 @@ impl Node {
             holders: partition_view.holders(),
             partition: Some(partition_view.clone()),
         })
-    }
-
-    /// Returns the other nodes that may be recovering `group`. Nodes without metadata send no
-    /// heartbeats, so for that group they need not count as alive.
-    fn recovery_peers(&self, group: GroupId) -> BTreeMap<NodeId, String> {
-        let nodes = self.other_nodes().into_iter();
-        nodes.filter(|(id, _)| group == METADATA_GROUP || self.is_alive(*id)).collect()
     }
 
     /// Lists this node's copies of a Raft group's log.

@@ -98,6 +98,12 @@ impl PartitionView {
         all.filter(|(_, on)| *on == node).map(|(id, _)| *id).max()
     }
 
+    /// Whether a replica on a node is or was assigned to the partition.
+    pub(crate) fn knows(&self, replica: ReplicaId, node: NodeId) -> bool {
+        let mut all = self.replicas.iter().chain(&self.target).chain(&self.leaving);
+        self.removed.contains(&replica) || all.any(|it| *it == (replica, node))
+    }
+
     /// Returns the nodes of its replicas, without those that a reassignment is adding.
     #[doc(hidden)]
     pub fn replica_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {

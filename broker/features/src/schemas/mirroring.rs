@@ -7,6 +7,7 @@ use highwater_schemas::matching::Likeness;
 use highwater_wire::internal::call_schema_registry_request::Request;
 use highwater_wire::internal::{MirroredSchema, StoredSchema, StoredSchemaVersion};
 use highwater_wire::schema::{Guid, SchemaKey};
+use highwater_wire::shell;
 use highwater_wire::v1;
 
 use super::candidate::Candidate;
@@ -53,9 +54,10 @@ impl Schemas {
     pub(super) async fn check_writer(&self, request: &Request) -> Result<(), BrokerError> {
         let check = || match (request, self.node.shared_view().mirrors.schema_mirror()) {
             (Request::Register(_), Some(mirror)) => Err(not_permitted(format!(
-                "the registry is a copy in mirror '{0}'; register the schema in the source, or \
-                 switch to this cluster with 'broker-cli mirror promote {0}'",
-                mirror.name
+                "the registry is a copy in mirror '{}'; register the schema in the source, or \
+                 switch to this cluster with '{}'",
+                mirror.name,
+                shell::command("broker-cli mirror promote", &mirror.name, "")
             ))),
             (Request::Mirror(_), None) => Err(not_permitted("schemas are no longer mirrored")),
             _ => Ok(()),

@@ -154,8 +154,8 @@ impl Ends {
             if !has_warned && env::now() >= progressed_at + session.timeout {
                 has_warned = true;
                 notice(&format!(
-                    "warning: the group makes no progress towards the end; 'broker-cli group describe {}' shows why",
-                    shell::quote(group)
+                    "warning: the group makes no progress towards the end; '{}' shows why",
+                    shell::command("broker-cli group describe", group, "")
                 ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -1,6 +1,7 @@
 //! `mirror verify`, `promote` and `failover`, which all show the broker's verification.
 
 use highwater_client::mirror::{Mirror, MirrorVerification, MirroredTopic};
+use highwater_client::shell;
 use highwater_client::{Admin, escape, reason, topic_patterns};
 
 use super::{describe, recovery_point};
@@ -40,7 +41,8 @@ pub(super) async fn promote(
         .map_or(0, |mirror| selected(&mirror, &topics).filter(|topic| topic.is_stopped()).count());
     let promoted = admin.promote_mirror(&name, &topics);
     let promoted = session.with_timeout(&format!("promoting mirror '{name}'"), promoted).await;
-    let hint = format!("'broker-cli mirror verify {name}' lists every finding");
+    let hint =
+        format!("'{}' lists every finding", shell::command("broker-cli mirror verify", &name, ""));
     let promoted =
         promoted.map_err(|it| with_repeat_hint(it).hint_if(reason::PROMOTE_REFUSED, &hint));
     let mirror = warn_about_findings(session, admin, promoted?, &topics).await;

@@ -2,7 +2,7 @@
 
 use highwater_client::escape;
 use highwater_client::queue::QueueState;
-use highwater_client::shell::quote;
+use highwater_client::shell;
 use highwater_client::views::queue::{BrowsedMessageView, CountsView, StuckMessageView};
 
 use crate::output::{self, human_duration_ms, or_dash, or_unknown, table};
@@ -79,7 +79,7 @@ pub(super) fn description(view: &QueueDescriptionView) -> String {
 
 /// Names the commands that show more about the notes.
 fn advice(view: &QueueDescriptionView) -> String {
-    let name = quote(&view.queue.name);
+    let command = |command: &str| shell::command(command, &view.queue.name, "");
     let any = |test: fn(&QueuePartitionView) -> bool| view.partitions.iter().any(test);
     let mut text = String::new();
     if any(is_blocked_by_transaction) {
@@ -88,11 +88,13 @@ fn advice(view: &QueueDescriptionView) -> String {
     if any(|it| it.counts.stuck.max(it.counts.dead_lettering) > Some(0))
         || any(|it| it.blocking_offset.is_some() && !is_blocked_by_transaction(it))
     {
-        text += &format!("To list the unfinished events: broker-cli queue stuck {name}\n");
+        text += &format!("To list the unfinished events: {}\n", command("broker-cli queue stuck"));
     }
     if any(|it| it.counts.waiting_dead_letters > Some(0)) {
-        text +=
-            &format!("To list the waiting dead letters: broker-cli queue dead-letters {name}\n");
+        text += &format!(
+            "To list the waiting dead letters: {}\n",
+            command("broker-cli queue dead-letters")
+        );
     }
     text
 }

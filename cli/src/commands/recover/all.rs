@@ -211,7 +211,7 @@ pub(crate) async fn run(
         if dry_run {
             output::notice(&format!("without --dry-run, this {loss}"));
         } else {
-            session.confirm_or_state(&loss)?;
+            session.confirm(&loss)?;
             tokio::select! {
                 () = execute(admin, &mut recoveries, choice) => {}
                 () = loss_of_metadata(session, admin) => {
@@ -365,7 +365,7 @@ async fn recover_metadata(
         };
         return Err(problem.hint(format!("without --dry-run, this first {loss}")));
     }
-    session.confirm_or_state(&loss)?;
+    session.confirm(&loss)?;
     let recovered = admin.recover_with(Lost::Metadata, Some(node), choice).await;
     recovered.map_err(|error| Failure::from(error).context(&format!("recovering {METADATA}")))?;
     output::notice(&format!("{METADATA} was recovered from node {node}"));

@@ -29,7 +29,7 @@ pub(super) async fn run(session: &Session, trim: Trim) -> Result<(), Failure> {
         .hint("to delete all current events, use '--to end'"));
     }
     let loss = format!("deletes events from topic '{name}'");
-    if !is_interactive() && !trim.dry_run {
+    if !session.yes && !is_interactive() && !trim.dry_run {
         session.confirm(&loss)?;
     }
     let admin = session.connect().await?.admin();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_wire::v1;
+use highwater_wire::{shell, v1};
 
 use super::node_faults::{NodeFaults, is_reported};
 use super::reports::NodeReports;
@@ -44,11 +44,6 @@ impl Survey {
             let is_leaderless = faults.is_leaderless(&partition);
             self.availability.leaderless_partitions += usize::from(is_leaderless);
             self.under_replicated += u32::from(!is_leaderless);
-            // The faults of its assigned nodes say nothing about a partition that runs elsewhere.
-            if self.unassigned_member(&topic, &partition).is_some() {
-                self.partitions.push((topic, partition));
-                continue;
-            }
             self.outages.iter_mut().for_each(|it| it.count(&topic, &partition, is_leaderless));
             let is_lost = is_leaderless && self.lost_majority(&topic, &partition).is_some();
             if is_lost || !faults.explain(&partition) {
@@ -88,7 +83,11 @@ impl Survey {
         }));
     }
 
-    fn placement(&self, topic: &str, partition: &v1::Partition) -> Option<&PartitionView> {
+    pub(super) fn placement(
+        &self,
+        topic: &str,
+        partition: &v1::Partition,
+    ) -> Option<&PartitionView> {
         let topic = self.viewpoint.state.metadata.topics.get(topic)?;
         topic.partitions.get(usize::try_from(partition.partition).ok()?)
     }
@@ -102,31 +101,11 @@ impl Survey {
         (replicas - lost <= replicas / 2).then_some(lost)
     }
 
-    /// Returns a partition's placement if that is from recovered metadata, and so may lack a move.
-    fn recovered_placement(
-        &self,
-        topic: &str,
-        partition: &v1::Partition,
-    ) -> Option<&PartitionView> {
-        let id_floor = self.viewpoint.state.metadata.id_floor;
-        self.placement(topic, partition).filter(|it| id_floor > 0 && it.reassignments == id_floor)
-    }
-
-    /// Returns a node that serves a partition because of a move that the recovered metadata lacks.
-    fn unassigned_member(&self, topic: &str, partition: &v1::Partition) -> Option<NodeId> {
-        let holders = self.recovered_placement(topic, partition)?.holders();
-        let mut serving = partition.in_sync.iter().chain([&partition.leader]).copied();
-        serving.find(|node| *node != 0 && !holders.contains(node))
-    }
-
     pub(super) fn report_partitions(&self, name: impl Fn(&str) -> String, health: &mut Health) {
         for (topic, partition) in &self.partitions {
             let (shown, number) = (name(topic), partition.partition);
             let subject = format!("{shown}/{number}");
-            let finding = match self.unassigned_member(topic, partition) {
-                Some(node) => misassigned(&shown, partition, node),
-                None => self.describe_partition(topic, partition, &subject),
-            };
+            let finding = self.describe_partition(topic, partition, &subject);
             health.push(finding.named("topic", &shown));
             for replica in &partition.quarantined {
                 health.push(quarantine(&subject, replica).named("topic", &shown));
@@ -167,7 +146,9 @@ impl Survey {
         } else {
             let usable = replicas.iter().filter(|it| !is_dead(**it) && !is_quarantined(**it));
             let (usable, majority) = (usable.count(), count / 2 + 1);
-            if usable >= majority && self.recovered_placement(topic, partition).is_some() {
+            let (metadata, placement) =
+                (&self.viewpoint.state.metadata, self.placement(topic, partition));
+            if usable >= majority && placement.is_some_and(|it| metadata.may_lack_move(it)) {
                 let cause = format!(
                     "{subject} has no leader, and the recovered metadata may lack its last move"
                 );
@@ -263,21 +244,8 @@ impl Survey {
     }
 }
 
-fn misassigned(topic: &str, partition: &v1::Partition, node: NodeId) -> Finding {
-    let v1::Partition { partition: number, leader, .. } = partition;
-    let cause =
-        format!("{topic}/{number} has a replica on node {node} that the recovered metadata lacks");
-    let recover = format!("cluster recover {topic} -p {number} --from {leader}");
-    let advice = format!("stop its producers, and run 'broker-cli {recover}'");
-    let finding = Kind::PartitionLost.of_cluster(cause).advise(advice).needs_operator(true);
-    finding.remedy([Step::Run(&recover)])
-}
-
 fn alter_command(topic: &str, replicas: usize) -> String {
-    match topic.starts_with('-') {
-        true => format!("topic alter --replication-factor {replicas} -- {topic}"),
-        false => format!("topic alter {topic} --replication-factor {replicas}"),
-    }
+    shell::command("topic alter", topic, &format!(" --replication-factor {replicas}"))
 }
 
 pub(super) fn quarantine(subject: &str, replica: &v1::QuarantinedReplica) -> Finding {

@@ -26,7 +26,8 @@ const START_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The Raft group memberships reported by leaders.
-pub(crate) struct MemberReports {
+#[derive(Default)]
+pub struct MemberReports {
     /// Members by Raft group. A group is missing if it has no leader, or its leader is in
     /// `unresponsive`.
     pub(crate) groups: HashMap<GroupId, GroupMembers>,
@@ -39,21 +40,29 @@ pub struct MetadataVoters {
     pub(crate) count: usize,
     /// The nodes whose replicas are not in sync.
     pub(crate) behind: Vec<NodeId>,
+    /// Those of them that have caught up. They get their votes together with the others.
+    pub(crate) waiting: Vec<NodeId>,
 }
 
 impl MetadataVoters {
-    /// Describes the replicas that are catching up, if any. Those on `failed` nodes are not.
+    /// Describes the replicas that are not in sync, unless all of them are on `failed` nodes.
     pub fn shortfall(&self, failed: &[NodeId]) -> Option<String> {
-        let live: Vec<NodeId> =
-            self.behind.iter().copied().filter(|it| !failed.contains(it)).collect();
-        (!live.is_empty()).then(|| {
-            format!(
-                "the metadata group has {} of {} replicas in sync: node {} is catching up",
-                self.count - self.behind.len(),
-                self.count,
-                format_list(&live)
-            )
-        })
+        let (absent, live): (Vec<NodeId>, Vec<NodeId>) =
+            self.behind.iter().partition(|it| failed.contains(it));
+        let (waiting, lagging): (Vec<NodeId>, Vec<NodeId>) =
+            live.iter().partition(|it| self.waiting.contains(it));
+        let why = match (&lagging[..], &waiting[..], &absent[..]) {
+            ([], [], _) => return None,
+            ([], _, []) => format!("node {} is about to vote", format_list(&waiting)),
+            ([], ..) => format!(
+                "node {} has caught up, but cannot vote until node {} is back or removed",
+                format_list(&waiting),
+                format_list(&absent)
+            ),
+            _ => format!("node {} is catching up", format_list(&lagging)),
+        };
+        let (in_sync, count) = (self.count - self.behind.len(), self.count);
+        Some(format!("the metadata group has {in_sync} of {count} replicas in sync: {why}"))
     }
 }
 
@@ -225,15 +234,19 @@ impl Node {
         }
         let metadata = self.metadata();
         let target = metadata.metadata_target().voters;
-        let is_in_sync = |(replica, node): &(&ReplicaId, &NodeId)| {
-            !is_lost_or_superseded(&metadata, METADATA_GROUP, **replica, **node)
-                && report.members.iter().any(|member| {
-                    member.replica_id == **replica && member.is_voter && member.is_complete
-                })
-        };
-        let behind: Vec<NodeId> =
-            target.iter().filter(|voter| !is_in_sync(voter)).map(|(_, node)| *node).collect();
-        Ok(MetadataVoters { count: target.len(), behind })
+        let mut voters =
+            MetadataVoters { count: target.len(), behind: Vec::new(), waiting: Vec::new() };
+        for (replica, node) in target {
+            let member = report.members.iter().find(|it| it.replica_id == replica);
+            let complete = member.filter(|it| {
+                it.is_complete && !is_lost_or_superseded(&metadata, METADATA_GROUP, replica, node)
+            });
+            if complete.is_none_or(|it| !it.is_voter) {
+                voters.behind.push(node);
+                voters.waiting.extend(complete.map(|it| it.node_id));
+            }
+        }
+        Ok(voters)
     }
 
     /// Returns the nodes that are allowed to rejoin with an empty data directory and have not yet

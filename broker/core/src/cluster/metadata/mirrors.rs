@@ -12,6 +12,7 @@ use highwater_wire::internal::{
     ChangeMirror, CreateTopic, FailMirroredTopic, FinishMirroredTopics, MetadataCommand,
     MetadataOutcome, MirrorImage, StopMirroredTopics,
 };
+use highwater_wire::shell;
 
 use super::Metadata;
 use crate::cluster::{MirrorState, MirrorView, MirroredTopic, TopicPatterns, topic_config};
@@ -172,9 +173,10 @@ impl Metadata {
     fn check_topics_reached(&self, mirror: &str, state: MirrorState) -> Result<(), BrokerError> {
         match self.mirrors.topics_of(mirror).find(|topic| topic.state < state) {
             Some(topic) => Err(MirrorErrorKind::Active.error(format!(
-                "topic '{}' has not stopped mirroring; first run 'broker-cli mirror promote \
-                 {mirror}' or 'broker-cli mirror failover {mirror}'",
-                topic.name
+                "topic '{}' has not stopped mirroring; first run '{}' or '{}'",
+                topic.name,
+                shell::command("broker-cli mirror promote", mirror, ""),
+                shell::command("broker-cli mirror failover", mirror, "")
             ))),
             None => Ok(()),
         }
@@ -186,7 +188,8 @@ impl Metadata {
         // Until the registry has skipped IDs, it could repeat those that the source assigned last.
         if mirror.copies_schemas && mirror.has_failed_over {
             return Err(MirrorErrorKind::Active.error(format!(
-                "the schema registry has not failed over; first run 'broker-cli mirror failover {name}'"
+                "the schema registry has not failed over; first run '{}'",
+                shell::command("broker-cli mirror failover", name, "")
             )));
         }
         let before = self.mirrors.clone();

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use highwater_wire::feature_level;
-use highwater_wire::internal::{MetadataOutcome, RecoverMetadata};
+use highwater_wire::internal::{GroupMembers, MetadataOutcome, RecoverMetadata};
 
 use super::{Metadata, rejected};
 use crate::cluster::view::PartitionView;
@@ -67,6 +67,27 @@ impl Metadata {
             self.topics.replace_partition(PartitionView { reassignments: id_floor, ..partition });
         }
         MetadataOutcome::default()
+    }
+
+    /// Whether a recovery may have lost a partition's last move. A replica that has joined since
+    /// then proves that the assignment is right.
+    pub(crate) fn may_lack_move(&self, partition: &PartitionView) -> bool {
+        partition.group < self.id_floor
+            && partition.replicas.iter().all(|(replica, _)| *replica < self.id_floor)
+    }
+
+    /// Returns a node whose replica votes in a partition because of a move that a recovery has lost.
+    pub(crate) fn forgotten_voter(
+        &self,
+        partition: &PartitionView,
+        report: &GroupMembers,
+    ) -> Option<NodeId> {
+        let forgotten = report.members.iter().find(|it| {
+            it.is_voter
+                && it.replica_id < self.id_floor
+                && !partition.knows(it.replica_id, it.node_id)
+        });
+        forgotten.filter(|_| self.may_lack_move(partition)).map(|it| it.node_id)
     }
 
     /// Gives every node a new metadata replica id. `source` gets `first`, which it already uses.

@@ -34,7 +34,7 @@ macro_rules! with_peer_calls {
             recover_group(internal::RecoverGroupRequest) -> internal::RecoverGroupResponse
                 = "NodeService/RecoverGroup", call, |_| RECOVERY_MAX;
             get_members(internal::GetMembersRequest) -> internal::GetMembersResponse
-                = "NodeService/GetMembers", call;
+                = "NodeService/GetMembers", call_if_known;
             transfer_group(internal::TransferGroupRequest) -> internal::TransferGroupResponse
                 = "NodeService/TransferGroup", call;
             forward_produce(v1::ProduceRequest) -> v1::ProduceResponse

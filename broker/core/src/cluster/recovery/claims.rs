@@ -11,13 +11,13 @@ use futures::future::join_all;
 use highwater_wire::internal::GetRecoveryClaimRequest;
 use parking_lot::Mutex;
 
+use super::peers::ask;
 use crate::cluster::node::Node;
 use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
 
 /// How long a request waits for another one, before it names the node that runs that.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The number of this node's claims on each group.
@@ -97,19 +97,21 @@ impl Node {
         let claim = self.inner.recovery_claims.acquire(group, self.id(), lowest_other).await;
         claim.map_err(|node| BrokerError::NotReady {
             why: format!(
-                "node {node} is still running another 'cluster recover' for the group; wait for \
-                 it, or restart that node"
+                "node {node} is still running another 'cluster recover' for the group, or does \
+                 not respond; wait for it, or restart that node"
             ),
         })
     }
 
-    /// A node that does not respond, or runs an older version, counts as having no claim.
+    /// A running node that does not respond may have a claim.
     async fn lowest_other_claimant(&self, group_id: GroupId) -> Option<NodeId> {
         let requests = self.recovery_peers(group_id).into_iter().map(|(id, address)| async move {
             let request = GetRecoveryClaimRequest { group_id };
             let response = self.inner.deps.calls.get_recovery_claim(&address, request);
-            let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;
-            response.is_claimed.then_some(id)
+            match ask(id, response, |id| self.is_alive(id)).await {
+                Ok(response) => response?.is_claimed.then_some(id),
+                Err(unresponsive) => Some(unresponsive),
+            }
         });
         join_all(requests).await.into_iter().flatten().min()
     }

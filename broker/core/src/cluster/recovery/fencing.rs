@@ -206,11 +206,7 @@ impl Node {
                 return Ok(false);
             };
             // A later replica may be unknown only because its reassignment was discarded.
-            let is_known = state.joined
-                || partition.removed.contains(&state.replica_id)
-                || [&partition.replicas, &partition.target, &partition.leaving]
-                    .iter()
-                    .any(|replicas| replicas.contains(&(state.replica_id, self.id())));
+            let is_known = state.joined || partition.knows(state.replica_id, self.id());
             return Ok(!is_known || (&state.topic_id, state.partition) != (&topic.id, number));
         }
         let topic_id = unless_corrupt(self.engine().topic_of(raft_group))?;

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_wire::internal::{Fence, GetMembersRequest, GroupMember, GroupMembers};
+use highwater_wire::internal::{Fence, GetMembersRequest, GroupMembers};
 use highwater_wire::v1::ReplicaCopy;
 
+use super::peers::ask;
 use super::voters::Voters;
 use super::{LostGroup, recovery_error};
 use crate::cluster::membership::majority::quorum_shortfall;
@@ -18,7 +19,6 @@ use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
 use crate::findings::format_list;
 
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a leader may take to be elected, or to hear from its followers.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -40,9 +40,14 @@ pub(super) async fn find_need(
 ) -> Result<Need, String> {
     let mut others = node.other_nodes();
     others.retain(|id, _| node.is_alive(*id) || copies.iter().any(|copy| copy.node_id == *id));
-    if let Some(report) = settled_members(node, lost.group, &others).await {
-        let voters = report.members.iter().filter(|member| member.is_voter);
-        if voters.clone().any(|voter| is_forgotten(node, lost, voter)) {
+    let report = settled_members(node, lost.group, &others).await.map_err(|id| {
+        format!("node {id} may lead the group, but does not respond; try again, or restart it")
+    })?;
+    if let Some(report) = report {
+        if let Some(partition) = &lost.partition
+            && node.metadata().forgotten_voter(partition, &report).is_some()
+        {
+            let voters = report.members.iter().filter(|member| member.is_voter);
             return Ok(Need::Misassigned(voters.map(|voter| voter.node_id).collect()));
         }
         if has_majority(&report) {
@@ -65,34 +70,30 @@ pub(super) async fn find_need(
     Ok(Need::Lost)
 }
 
-/// Whether a partition's member predates a recovery of the metadata, which does not know it.
-fn is_forgotten(node: &Node, lost: &LostGroup, member: &GroupMember) -> bool {
-    let Some(partition) = &lost.partition else { return false };
-    let known = [&partition.replicas, &partition.target, &partition.leaving];
-    member.replica_id < node.metadata().id_floor
-        && known.into_iter().flatten().all(|(replica, _)| *replica != member.replica_id)
-}
-
 fn has_majority(report: &GroupMembers) -> bool {
     quorum_shortfall(report, |_| false).is_none()
 }
 
 /// Returns the group's members if this node or one of `others` leads it. After an election or a change
-/// of members, a leader briefly reports no complete majority, so it is given time.
+/// of members, a leader briefly reports no complete majority, so it is given time. Fails with a
+/// running node that does not respond, unless another one leads a majority.
 async fn settled_members(
     node: &Node,
     group: GroupId,
     others: &BTreeMap<NodeId, String>,
-) -> Option<GroupMembers> {
+) -> Result<Option<GroupMembers>, NodeId> {
     let clock = &node.inner.deps.clock;
     let (mut last, mut deadline) = (None, None);
     loop {
-        let addresses = others.values().map(|address| Some(address.as_str())).chain([None]);
-        let reports = join_all(addresses.map(|address| led_members(node, group, address))).await;
-        last = reports.into_iter().flatten().max_by_key(has_majority).or(last);
+        let peers = others.iter().map(|(id, address)| Some((*id, address.as_str()))).chain([None]);
+        let reports = join_all(peers.map(|peer| led_members(node, group, peer))).await;
+        let unresponsive = reports.iter().find_map(|it| it.as_ref().err().copied());
+        last = reports.into_iter().filter_map(|it| it.ok()?).max_by_key(has_majority).or(last);
         let deadline = *deadline.get_or_insert(clock.monotonic() + LEADER_TIMEOUT);
-        if last.as_ref().is_none_or(has_majority) || clock.monotonic() >= deadline {
-            return last;
+        if last.as_ref().map_or(unresponsive.is_none(), has_majority) {
+            return Ok(last);
+        } else if clock.monotonic() >= deadline {
+            return unresponsive.map_or(Ok(last), Err);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -107,7 +108,7 @@ pub(super) async fn confirm_recovery(
     addresses: impl IntoIterator<Item = String>,
 ) -> Result<(), BrokerError> {
     let elected = async {
-        while led_members(node, fence.group_id, None).await.is_none() {
+        while !matches!(led_members(node, fence.group_id, None).await, Ok(Some(_))) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
@@ -125,15 +126,20 @@ pub(super) fn check_is_latest(node: &Node, fence: Fence) -> Result<(), BrokerErr
     }
 }
 
-/// Returns the group's members if the node at `address`, or else this one, is its confirmed leader.
-async fn led_members(node: &Node, group: GroupId, address: Option<&str>) -> Option<GroupMembers> {
+/// Returns the group's members if `peer`, or else this node, is its confirmed leader.
+async fn led_members(
+    node: &Node,
+    group: GroupId,
+    peer: Option<(NodeId, &str)>,
+) -> Result<Option<GroupMembers>, NodeId> {
     let request =
         GetMembersRequest { group_ids: vec![group], wants_proof: true, ..Default::default() };
     let response = async {
-        match address {
-            Some(address) => node.inner.deps.calls.get_members(address, request).await.ok(),
-            None => Some(node.led_group_members(&request).await),
+        match peer {
+            Some((_, address)) => node.inner.deps.calls.get_members(address, request).await,
+            None => Ok(node.led_group_members(&request).await),
         }
     };
-    tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()??.groups.pop()
+    let response = ask(peer.map_or(node.id(), |(id, _)| id), response, |id| node.is_alive(id));
+    Ok(response.await?.and_then(|mut it| it.groups.pop()))
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use highwater_storage::{Repair, StorageError, Supply};
+use highwater_wire::shell;
 use highwater_wire::v1::QuarantinedReplica;
 use tokio::sync::Semaphore;
 
@@ -43,7 +44,8 @@ fn remedy(node: &Node, group: GroupId) -> String {
     let (metadata, leader) = (node.metadata(), node.leader_of(group));
     let command = match metadata.topics.locate(group) {
         Some((topic, partition, _)) if leader.is_some_and(|leader| node.is_alive(leader)) => {
-            format!("replace-replica {} -p {partition} --node {}", topic.name, node.id())
+            let options = format!(" -p {partition} --node {}", node.id());
+            shell::command("replace-replica", &topic.name, &options)
         }
         _ => "recover --all".to_owned(),
     };

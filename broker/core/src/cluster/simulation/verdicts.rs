@@ -84,8 +84,8 @@ pub(super) fn health(world: &World) -> v1::HealthReport {
     let (state, nodes) = (world.survey(own), node_reports(world, own));
     let silence = Silence { duration: Duration::ZERO, is_since_start: false };
     let behind = metadata_members(world).members.into_iter().filter(|it| !it.is_complete);
-    let voters =
-        MetadataVoters { count: world.voters.len(), behind: behind.map(|it| it.node_id).collect() };
+    let behind = behind.map(|it| it.node_id).collect();
+    let voters = MetadataVoters { count: world.voters.len(), behind, waiting: Vec::new() };
     let stopped = nodes.dead.iter().filter(|it| !world.machines[**it].is_running).count();
     let minority = Minority::decide(state.nodes.len(), nodes.dead.len(), stopped);
     let partitions = world.metadata.topics.values().flat_map(|topic| {
@@ -106,6 +106,7 @@ pub(super) fn health(world: &World) -> v1::HealthReport {
         nodes,
         probes: AddressProbes::default(),
         partitions: partitions.collect(),
+        members: Default::default(),
     };
     let mut survey = Survey::new(viewpoint, observed, None);
     if survey.is_complete {

@@ -6,6 +6,7 @@ use highwater_wire::internal::{
     MirrorImage, MirrorSurvey, MirrorSwitch, MirroredTopicImage, StopMirroredTopics,
     SuspendedSetting,
 };
+use highwater_wire::shell;
 
 use crate::cluster::settings::topic_patterns::TopicPatterns;
 use crate::error::{BrokerError, MirrorErrorKind};
@@ -195,7 +196,8 @@ impl MirroredTopic {
         };
         Err(MirrorErrorKind::ReadOnlyTopic.error(format!(
             "topic '{name}' is a read-only copy in mirror '{mirror}'; use the source cluster, or \
-             switch to this one with 'broker-cli mirror {command} {mirror}'"
+             switch to this one with '{}'",
+            shell::command(&format!("broker-cli mirror {command}"), mirror, "")
         )))
     }
 

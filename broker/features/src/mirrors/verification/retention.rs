@@ -4,6 +4,7 @@
 //! still have records that the same limits would delete here.
 
 use highwater_wire::internal::{MirrorInspection, SuspendedSetting};
+use highwater_wire::shell;
 use highwater_wire::v1::MirrorFinding;
 
 use super::Evidence;
@@ -87,8 +88,9 @@ pub(super) fn suspended(local: &LocalMirror, topics: &[&LocalTopic]) -> Vec<Mirr
         }
         let predicate = format!(
             "now has {key}={replacement}, because {value} would have deleted {} at the switch; \
-             once they are consumed, run 'broker-cli topic alter {topic} -c {key}={value}'",
-            amount(setting)
+             once they are consumed, run '{}'",
+            amount(setting),
+            shell::command("broker-cli topic alter", topic, &format!(" -c {key}={value}"))
         );
         Some(with_count(Kind::RetentionSuspended.about(SETTING, topic, predicate), *offsets))
     });

@@ -11,7 +11,7 @@ use highwater_wire::v1::position::At;
 use super::CursorService;
 use super::cursor::{Cursor, LOOKUP_CONCURRENCY, LogPosition, partition_count};
 use super::read::{
-    ELECTION_WAIT_MAX, LEADER_BACKOFF, is_leader_unavailable, lacks_method, leader_of, unavailable,
+    ELECTION_WAIT_MAX, LEADER_BACKOFF, is_leader_unavailable, leader_of, unavailable,
 };
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, TopicView, fan_out};
@@ -139,7 +139,7 @@ impl CursorService {
         let address = self.node.internal_address_of(leader)?;
         match self.calls.resolve_partitions(&address, request.clone()).await {
             Ok(response) => return Ok(response.positions),
-            Err(error) if lacks_method(&error) => {}
+            Err(error) if error.is_unimplemented() => {}
             Err(error) => return Err(from_peer(error)),
         }
         let fetch_first = |partition: u32| async move {

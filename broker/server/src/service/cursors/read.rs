@@ -16,7 +16,6 @@ use super::CursorService;
 use super::cursor::LogPosition;
 use crate::backoff::Backoff;
 use crate::budget::Reservation;
-use crate::cluster::peer::PeerError;
 use crate::cluster::{NodeId, SharedView, TopicView};
 use crate::error::BrokerError;
 use crate::service::consume::decode;
@@ -133,7 +132,7 @@ impl CursorService {
             let call = async { Ok(self.calls.read_partitions(&address, request).await) };
             match self.while_alive(leader, call).await? {
                 Ok(response) => self.admit_forwarded(&topic.name, response.reads),
-                Err(error) if lacks_method(&error) => {
+                Err(error) if error.is_unimplemented() => {
                     let due = self.due_at_old_node(topic, leader, positions, bounds.wait).await?;
                     return Ok(due.into_iter().map(|it| (it, ReadOutcome::NeedsFetch)).collect());
                 }
@@ -361,10 +360,6 @@ pub(in crate::service) fn leader_of(
 ) -> Option<NodeId> {
     let (leader, _) = view.with_leader(topic.partitions.get(partition as usize)?.group)?;
     Some(leader)
-}
-
-pub(super) fn lacks_method(error: &PeerError) -> bool {
-    matches!(error, PeerError::Refused { reason, .. } if reason == "UNIMPLEMENTED")
 }
 
 pub(super) fn no_response(leader: NodeId) -> BrokerError {

@@ -116,11 +116,12 @@ impl MonitoringService {
         }
         let metadata_group = cutoff.limit_metadata(self.node.check_metadata_group()).await;
         let view = self.node.shared_view();
-        let (nodes, probes, quarantined_metadata, partitions, transactions) = futures::join!(
+        let (nodes, probes, quarantined_metadata, partitions, members, transactions) = futures::join!(
             self.node.node_reports(),
             self.node.probe_silent_addresses(),
             self.partitions.quarantined_metadata_replicas(),
             self.partitions.all_partitions(),
+            self.node.fetch_unconfirmed_members(),
             self.transaction_service.long_open_transactions()
         );
         // A majority of the voters suffices, even if most members are gone.
@@ -135,6 +136,7 @@ impl MonitoringService {
             probes,
             minority,
             partitions,
+            members,
         };
         Examination { live_nodes, survey: Some(self.node.judge(observed, suspects)), transactions }
     }

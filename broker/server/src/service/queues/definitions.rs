@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::{FutureExt, TryStreamExt};
+use highwater_wire::deletion::DEAD_LETTER_KEYS;
 use highwater_wire::feature_level;
 use highwater_wire::internal::call_queue_request::Request;
 use highwater_wire::internal::update_queue::Kept;
@@ -385,7 +386,7 @@ fn changes_dead_letter_owner(
 ) -> bool {
     new.dead_letter_target() != old.dead_letter_target()
         || new.dead_letter_topic != old.dead_letter_topic
-        || ["on_failure", "dead_letter_topic"].iter().any(|key| set.contains_key(*key))
+        || DEAD_LETTER_KEYS.iter().any(|key| set.contains_key(*key))
 }
 
 /// The old and the new value of every changed setting, for the audit log.

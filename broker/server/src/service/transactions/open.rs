@@ -100,9 +100,8 @@ fn notice(transaction: &v1::TransactionDescription, is_visible: bool) -> String 
     let timeout_s = timeout_ms / 1_000;
     let outlook = match (transaction.state(), is_visible) {
         (TransactionState::Ongoing, true) => format!(
-            "it times out at {timeout_s} s, or abort it now: broker-cli transaction abort {}{}",
-            if name.starts_with('-') { "-- " } else { "" },
-            shell::quote(name)
+            "it times out at {timeout_s} s, or abort it now: {}",
+            shell::command("broker-cli transaction abort", name, "")
         ),
         (TransactionState::Ongoing, false) => format!("it times out at {timeout_s} s"),
         _ => "it has ended, but a partition has not stored the outcome yet".to_owned(),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_wire::shell;
 use highwater_wire::v1;
 
 use super::Detail;
@@ -35,9 +36,9 @@ impl QueueService {
         });
         let compacted = compacted.map(|queue| {
             format!(
-                "compaction can remove unfinished events of queue '{0}': to keep them, run \
-                 'broker-cli queue alter {0} --retention hold'",
-                queue.name
+                "compaction can remove unfinished events of queue '{}': to keep them, run '{}'",
+                queue.name,
+                shell::command("broker-cli queue alter", &queue.name, " --retention hold")
             )
         });
         first_notices(compacted)

@@ -95,7 +95,7 @@ fn render(web: &Web, caller: &Caller, name: &str, form: &Form<'_>) -> Result<Res
                 (permission_fields(form))
                 button name="do" value="give" { "Grant permission" }
             }
-            (command(&format!("broker-cli user may {} publish topic orders", shell::quote(name))))
+            (command(&shell::command("broker-cli user may", name, " publish topic orders")))
         }
         h2 { "API keys" }
         @if user.keys.is_empty() { p.none { "none" } } @else { (table("Keys", keys(&user, may_change))) }

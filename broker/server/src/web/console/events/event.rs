@@ -210,7 +210,10 @@ fn headers(partition: u32, record: &v1::FetchedRecord, filter: &Filter) -> Marku
 }
 
 fn publish_again_form(topic: &str, partition: u32, offset: i64, edit: Markup) -> Markup {
-    let name = shell::quote(topic);
+    let read = format!(" -p {partition} -o {offset} -n 1 -o json");
+    let consume = shell::command("broker-cli consume", topic, &read);
+    let produce =
+        shell::command("broker-cli produce", topic, &format!(" --input json -p {partition}"));
     html! {
         section {
             h2 { "Publish it again" }
@@ -221,9 +224,7 @@ fn publish_again_form(topic: &str, partition: u32, offset: i64, edit: Markup) ->
             form method="post" action={ (paths::event(topic, partition, offset)) "/again" } {
                 div.actions { button { "Publish again" } (edit) }
             }
-            (command(&format!(
-                "broker-cli consume {name} -p {partition} -o {offset} -n 1 -o json | broker-cli produce {name} --input json -p {partition}"
-            )))
+            (command(&format!("{consume} | {produce}")))
         }
     }
 }

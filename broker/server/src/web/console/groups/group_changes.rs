@@ -61,7 +61,7 @@ fn reset_form(form: &Form<'_>, group: &str, topics: &BTreeSet<&str>) -> Markup {
             (form.alert())
             button { "Preview the reset" }
         }
-        (command(&format!("broker-cli group reset-offsets {} --to start", shell::quote(group))))
+        (command(&shell::command("broker-cli group reset-offsets", group, " --to start")))
     }
 }
 
@@ -179,11 +179,10 @@ pub(in crate::web) async fn preview_reset(
         (table("Changes", changes(&offsets, &before)))
         @if web.may(&caller, Action::ResetGroup(&group)) {
             div.question { (confirm(&question)) }
-            (command(&format!(
-                "broker-cli group reset-offsets {} --topic {} --to {} --execute",
-                shell::quote(&group),
-                shell::quote(topic),
-                shell::quote(to)
+            (command(&shell::command(
+                "broker-cli group reset-offsets",
+                &group,
+                &format!(" {} {} --execute", shell::option("--topic", topic), shell::option("--to", to))
             )))
         }
     };
@@ -320,7 +319,7 @@ pub(in crate::web) async fn preview_deletion(
                 }
             } @else if web.may(&caller, Action::DeleteGroup(&group)) {
                 (confirm(&question))
-                (command(&format!("broker-cli group delete {}", shell::quote(&group))))
+                (command(&shell::command("broker-cli group delete", &group, "")))
             } @else {
                 p.notice role="status" { "You may not delete this group here." }
             }

@@ -157,7 +157,7 @@ fn render(
                     a.button href=(back) { "Go back" }
                 }
             }
-            (command(&format!("broker-cli mirror {subcommand} {}{options}", shell::quote(name))))
+            (command(&shell::command(&format!("broker-cli mirror {subcommand}"), name, &options)))
         } @else {
             p.notice { "You may not change this mirror here." }
         }

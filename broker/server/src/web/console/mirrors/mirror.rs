@@ -67,7 +67,7 @@ pub(super) async fn show(
             @if verified.is_none() { (problems(&mirror, false)) }
             p.none { "A mirror never copies users, permissions, pending schedules, fences or idempotency keys." }
         }
-        (command(&format!("broker-cli mirror describe {}", shell::quote(&name))))
+        (command(&shell::command("broker-cli mirror describe", &name, "")))
     };
     Ok(web.page(&caller, "/mirrors", &name, main))
 }

@@ -20,5 +20,5 @@ pub(super) fn read(fields: &Parameters) -> Vec<String> {
 
 /// Formats patterns as options of `broker-cli mirror`.
 pub(super) fn options(patterns: &[String]) -> String {
-    patterns.iter().map(|it| format!(" --topics {}", shell::quote(it))).collect()
+    patterns.iter().map(|it| format!(" {}", shell::option("--topics", it))).collect()
 }

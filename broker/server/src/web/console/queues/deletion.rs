@@ -48,7 +48,7 @@ pub(super) async fn ask_to_purge(
     };
     let content = html! {
         @if plan.count == 0 { p.notice { "There is nothing to purge." } } @else { (confirm(&question)) }
-        (command(&format!("broker-cli queue purge {}", shell::quote(&name))))
+        (command(&shell::command("broker-cli queue purge", &name, "")))
     };
     Ok(frame::task(&web, &caller, &name, "Purge the queue", content))
 }
@@ -91,7 +91,7 @@ pub(super) async fn ask_to_delete(
     };
     let content = html! {
         (confirm(&question))
-        (command(&format!("broker-cli queue delete {}", shell::quote(&name))))
+        (command(&shell::command("broker-cli queue delete", &name, "")))
     };
     Ok(frame::task(&web, &caller, &name, "Delete the queue", content))
 }

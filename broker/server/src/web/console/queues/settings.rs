@@ -248,7 +248,7 @@ fn render(
                 (sections(form, &queue.name, &queue.overrides))
                 button { "Save settings" }
             }
-            (command(&format!("broker-cli queue alter {} --lock 1m --unset backoff", shell::quote(&queue.name))))
+            (command(&shell::command("broker-cli queue alter", &queue.name, " --lock 1m --unset backoff")))
         } @else {
             (form.alert())
             (parts::properties(&Vec::from_iter(settings().map(|it| (it.1, html! { (frame::setting(queue, it.0)) })))))

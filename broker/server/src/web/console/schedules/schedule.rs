@@ -105,7 +105,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, uri: Uri) 
         @if let Some(event) = &detail.event { (contents(event)) }
         @else if web.may(&caller, Action::Consume(&schedule.topic)) { p.none { "The schedule no longer holds its event." } }
         @else { p.notice { "Reading the event needs the permission " code { "consume topic " (schedule.topic) } "." } }
-        (command(&format!("broker-cli schedule describe {}", shell::quote(&schedule.id))))
+        (command(&shell::command("broker-cli schedule describe", &schedule.id, "")))
     };
     Ok(web.page(&caller, "/schedules", &schedule.id, main))
 }
@@ -160,7 +160,7 @@ pub(super) async fn ask_to_cancel(
         h1 { "Cancel the schedule" }
         @if is_cancellable(&schedule, recurring.is_some()) { (confirm(&question)) }
         @else { p.notice { "The schedule is already " (state_name(schedule.state())) "." } }
-        (command(&format!("broker-cli schedule cancel {}", shell::quote(&schedule.id))))
+        (command(&shell::command("broker-cli schedule cancel", &schedule.id, "")))
     };
     Ok(web.page(&caller, "/schedules", "Cancel the schedule", main))
 }

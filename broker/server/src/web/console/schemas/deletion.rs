@@ -90,7 +90,7 @@ pub(in crate::web) async fn ask(
             button: &title,
             cancel: &paths::subject(subject),
         }))
-        (command(&format!("broker-cli schema delete {}{option}{flag}", shell::quote(subject))))
+        (command(&shell::command("broker-cli schema delete", subject, &format!("{option}{flag}"))))
     };
     Ok(web.page(&caller, "/schemas", &title, main))
 }

@@ -111,7 +111,7 @@ fn getting_started(finding: &str, subject: &str) -> Markup {
             (finding) " With a registered Avro, Protobuf or JSON schema, the console shows events as JSON and searches their fields. "
             "Set your serializers' " code { "schema.registry.url" } " to the broker's schema listener (port 8081 by default), or register a file."
         }
-        (command(&format!("broker-cli schema register {} FILE", shell::quote(subject))))
+        (command(&shell::command("broker-cli schema register", subject, " FILE")))
     }
 }
 

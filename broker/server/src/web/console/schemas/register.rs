@@ -69,7 +69,7 @@ fn page(
     };
     let (title, verb) =
         if may_register { ("Register a schema", "register") } else { ("Check a schema", "check") };
-    let name = shell::quote(if subject.is_empty() { "SUBJECT" } else { subject });
+    let name = if subject.is_empty() { "SUBJECT" } else { subject };
     let main = html! {
         p.crumbs { a href="/schemas" { "Schemas" } }
         h1 { (title) }
@@ -87,7 +87,7 @@ fn page(
                 button.button[may_register] name="check" value="true" { "Check compatibility" }
             }
         }
-        (command(&format!("broker-cli schema {verb} {name} FILE")))
+        (command(&shell::command(&format!("broker-cli schema {verb}"), name, " FILE")))
     };
     web.page(caller, "/schemas", title, main)
 }

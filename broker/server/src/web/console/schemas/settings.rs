@@ -72,10 +72,13 @@ async fn page(
     let level_hint =
         format!("The rule for a new version. {} applies now.", effective.compatibility().name());
     let mode_hint = format!("{} applies now.", effective.mode().name());
-    let (title, argument) = match subject {
-        "" => ("Registry settings", String::new()),
-        _ => ("Subject settings", format!(" {}", shell::quote(subject))),
+    let title = if subject.is_empty() { "Registry settings" } else { "Subject settings" };
+    let change = |command: &str, option: &str| match subject {
+        "" => format!("{command}{option}"),
+        _ => shell::command(command, subject, option),
     };
+    let set_level = change("broker-cli schema compatibility", " --set LEVEL");
+    let set_mode = change("broker-cli schema mode", " --set MODE");
     let form = Form::submitted(fields, error);
     let main = html! {
         p.crumbs { @if subject.is_empty() { a href="/schemas" { "Schemas" } } @else { a href=(paths::subject(subject)) { (subject) } } }
@@ -91,7 +94,7 @@ async fn page(
             }
             button { "Save settings" }
         }
-        (command(&format!("broker-cli schema compatibility{argument} --set LEVEL; broker-cli schema mode{argument} --set MODE")))
+        (command(&format!("{set_level}; {set_mode}")))
     };
     Ok(web.page(caller, "/schemas", title, main))
 }

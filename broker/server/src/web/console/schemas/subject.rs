@@ -121,7 +121,7 @@ fn version_details(shown: &v1::SchemaVersion, previous: Option<&v1::SchemaVersio
         }
         (FormattedText::of_schema(definition).render())
         @if !shown.is_deleted {
-            (command(&format!("broker-cli schema get {} --version {}", shell::quote(&shown.subject), shown.version)))
+            (command(&shell::command("broker-cli schema get", &shown.subject, &format!(" --version {}", shown.version))))
         }
         @if !definition.metadata.is_empty() {
             h2 { "Metadata" }

@@ -173,7 +173,7 @@ pub(in crate::web) async fn ask_to_delete(
             button: "Delete topic",
             cancel: &Tab::SETTINGS.path(&topic),
         }))
-        (command(&format!("broker-cli topic delete {}", shell::quote(&topic))))
+        (command(&shell::command("broker-cli topic delete", &topic, "")))
     };
     Ok(web.topic_task(&caller, &topic, &format!("Delete {topic}?"), content))
 }

@@ -225,7 +225,7 @@ async fn try_add(
             button: "Add partitions",
             cancel: &tab,
         }))
-        (command(&format!("broker-cli topic alter {} --partitions {partitions}", shell::quote(topic))))
+        (command(&shell::command("broker-cli topic alter", topic, &format!(" --partitions {partitions}"))))
     };
     let title = format!("Grow {topic} from {current} to {partitions} partitions?");
     Ok(web.topic_task(caller, topic, &title, content).into_response())
@@ -282,7 +282,7 @@ async fn try_replicate(
             button: "Change replication",
             cancel: &tab,
         }))
-        (command(&format!("broker-cli topic alter {} --replication-factor {factor}", shell::quote(topic))))
+        (command(&shell::command("broker-cli topic alter", topic, &format!(" --replication-factor {factor}"))))
     };
     let title = format!("Change the replication factor of {topic} from {current} to {factor}?");
     Ok(web.topic_task(caller, topic, &title, content).into_response())

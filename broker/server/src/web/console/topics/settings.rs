@@ -359,7 +359,7 @@ async fn change(
             button: if is_destructive { "Save and delete records" } else { "Save settings" },
             cancel: &tab,
         }))
-        (command(&format!("broker-cli topic alter {}{options}", shell::quote(topic))))
+        (command(&shell::command("broker-cli topic alter", topic, &options)))
     };
     Ok(web
         .topic_task(caller, topic, &format!("Change the settings of {topic}?"), content)

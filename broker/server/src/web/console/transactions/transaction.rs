@@ -133,7 +133,6 @@ pub(in crate::web) async fn ask_to_abort(
         return Ok(redirect(&path(&name, "?done=ended")));
     };
     let title = format!("Abort {name}?");
-    let separator = if name.starts_with('-') { "-- " } else { "" };
     let question = Confirmation {
         effect: html! {
             p {
@@ -154,7 +153,7 @@ pub(in crate::web) async fn ask_to_abort(
         h1 { (title) }
         @if web.may(&caller, Action::AbortTransaction(&name)) {
             (confirm(&question))
-            (command(&format!("broker-cli transaction abort {separator}{}", shell::quote(&name))))
+            (command(&shell::command("broker-cli transaction abort", &name, "")))
         } @else {
             p.notice role="status" { "You may not abort this transaction here." }
         }

@@ -49,9 +49,9 @@ impl<'a> EventFields<'a> {
 
     /// Returns the equivalent `broker-cli` command.
     pub(in crate::web) fn command(&self) -> String {
-        let topic = shell::quote(self.topic);
         let flags = self.schemas.flags(self.values);
-        format!("echo VALUE | broker-cli produce {topic} -k KEY -H NAME=VALUE{flags}")
+        let options = format!(" -k KEY -H NAME=VALUE{flags}");
+        shell::command("echo VALUE | broker-cli produce", self.topic, &options)
     }
 
     /// Returns the event, encoded with the chosen schemas, and the memory that it occupies.

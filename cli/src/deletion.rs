@@ -62,7 +62,7 @@ pub(crate) fn warn_if_unit_is_missing(topic: &str, key: &str, value: &str) {
     }
     if key == "retention.ms" && is_tiny {
         notice(&format!(
-            "warning: retention.ms={value} keeps the events of '{topic}' for {value} milliseconds; for days, write {value}d"
+            "warning: retention.ms={value} keeps the events of '{topic}' for {value} ms; for days, write {value}d"
         ));
     }
 }

@@ -391,6 +391,9 @@ fn show(session: &Session, copies: CopiesView) -> Result<(), Failure> {
 /// Describes what the table does not show.
 fn notes(copies: &CopiesView) -> Vec<String> {
     let mut notes = Vec::new();
+    if copies.copies.is_empty() {
+        notes.push("no node that responded has a copy".to_owned());
+    }
     if let Some(error) = &copies.store.store_error {
         notes.push(format!("what the object store has is unknown: {error}"));
     }

@@ -21,6 +21,7 @@ mod filter_changes;
 mod health;
 mod json_output;
 mod json_views;
+mod lost_moves;
 mod mirror_switches;
 mod mirrors;
 mod missing;

@@ -1,6 +1,5 @@
 //! `cluster recover --all`, when nodes are lost, restored or only stopped.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::mpsc;
@@ -282,85 +281,6 @@ fn recovery_is_rejected_on_a_node_that_has_not_yet_heard_of_the_previous_one() {
         let second = run(&format!("cluster recover {group} --from 2"));
         assert!(stderr(&second).contains("needs no recovery"), "{second:?}");
     }
-    runtime.block_on(cluster.stop());
-}
-
-#[test]
-fn health_names_the_recovery_of_a_partition_whose_move_the_metadata_has_lost() {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let dir = tempfile::tempdir().expect("a directory");
-    let cluster = runtime.block_on(highwater_testing::Cluster::builder().nodes(5).start());
-    let servers = cluster.servers();
-    let run = |line: &str| {
-        let options = ["--server", &servers, "--timeout", "60s", "--yes"];
-        cli(dir.path(), &Vec::from_iter(options.into_iter().chain(line.split(' '))))
-    };
-    let run_ok = |line: &str| {
-        let output = run(line);
-        assert!(output.status.success(), "{line}: {output:?}");
-        stdout(&output)
-    };
-    let await_replicas = |topic: &str, nodes: &str| {
-        runtime.block_on(until("the move", || async {
-            let described = run(&format!("topic describe {topic} -o json")).stdout;
-            let described: Value = serde_json::from_slice(&described).unwrap_or_default();
-            let partition = &described["partitions"][0];
-            [&partition["replicas"], &partition["in_sync"]].iter().all(|listed| {
-                let listed = listed.as_array().into_iter().flatten().map(Value::to_string);
-                BTreeSet::from_iter(listed) == nodes.split(',').map(str::to_owned).collect()
-            })
-        }));
-    };
-    // One loses its only known replica, and the other keeps a majority of them.
-    let moves = [("single", "1", "2"), ("triple", "1,2,3", "1,2,4")];
-    for (topic, before, _) in moves {
-        run_ok(&format!("topic create {topic} -p 1 -r {}", before.split(',').count()));
-        run_ok("cluster health --wait");
-        run_ok(&format!("cluster move {topic} -p 0 --to {before}"));
-        await_replicas(topic, before);
-    }
-    run_ok("cluster health --wait");
-    runtime.block_on(cluster.kill(2));
-    for (topic, _, after) in moves {
-        run_ok(&format!("cluster move {topic} -p 0 --to {after}"));
-        await_replicas(topic, after);
-        let arguments = ["--server", &servers, "--timeout", "60s", "produce", topic];
-        assert!(produce(dir.path(), &arguments, b"kept\n").status.success());
-    }
-    [0, 1, 3, 4].into_iter().for_each(|index| runtime.block_on(cluster.kill(index)));
-    std::thread::scope(|scope| {
-        scope.spawn(|| runtime.block_on(cluster.start_node(2)));
-        runtime.block_on(until("the recovery", || async {
-            run("cluster recover --metadata --from 3").status.success()
-        }));
-    });
-    // The only known replica of `single` is on the node that stays down at first.
-    [1, 3, 4].into_iter().for_each(|index| runtime.block_on(cluster.start_node(index)));
-    let findings = [
-        "single/0 has a replica on node 2",
-        "Publishing and consuming still work on all partitions",
-        "has caught up, but cannot vote until node 1 is back or removed",
-    ];
-    runtime.block_on(until("the findings", || async {
-        let health = stdout(&run("cluster health"));
-        findings.iter().all(|finding| health.contains(finding))
-    }));
-    assert!(run_ok("cluster recover single --all --dry-run").contains("stop the producers"));
-    runtime.block_on(cluster.start_node(0));
-    // This move cannot finish, and must not hide the remedy.
-    run_ok("cluster move single -p 0 --to 2");
-
-    for (topic, _, after) in moves {
-        let command = format!("cluster recover {topic} -p 0 --from ");
-        runtime.block_on(until("the remedy", || async {
-            let health = stdout(&run("cluster health"));
-            let remedy = health.split_once(&command).and_then(|(_, rest)| rest.split_once('\''));
-            remedy.is_some_and(|(node, _)| run(&format!("{command}{node}")).status.success())
-        }));
-        await_replicas(topic, after);
-        assert_eq!(run_ok(&format!("consume {topic}")), "kept\n");
-    }
-    run_ok("cluster health --wait");
     runtime.block_on(cluster.stop());
 }
 

@@ -51,9 +51,10 @@ use crate::error::BrokerError;
 use crate::findings::format_list;
 use crate::replica::{Continuation, Quarantine, ReplicaCopy, ReplicaError};
 
-/// The group to recover, and the nodes assigned to it.
+/// The group to recover.
 struct LostGroup {
     group: GroupId,
+    /// The nodes that may have its latest entries.
     holders: BTreeSet<NodeId>,
     partition: Option<PartitionView>,
 }
@@ -101,7 +102,7 @@ impl Node {
         let mut plans = situation.plan(self, choice).await;
         let Situation { lost, found, conflict, .. } = &situation;
         let need = match conflict {
-            None => leaders::find_need(self, lost, &found.replicas.copies).await,
+            None => leaders::find_need(self, lost, found).await,
             Some(_) => Ok(Need::Lost),
         };
         if let Ok(Need::Misassigned(_)) = need {
@@ -192,9 +193,9 @@ impl Node {
             // This node knows no others, so it would report that no copy is left.
             return Err(BrokerError::NotReady { why: self.inner.membership.waiting_reason() });
         }
+        let all_nodes = || self.other_nodes().into_keys().chain([self.id()]).collect();
         if topic.is_empty() {
-            let holders = self.other_nodes().into_keys().chain([self.id()]).collect();
-            return Ok(LostGroup { group: METADATA_GROUP, holders, partition: None });
+            return Ok(LostGroup { group: METADATA_GROUP, holders: all_nodes(), partition: None });
         }
         let view = self.shared_member_view()?;
         let Some(found) = view.topics.get(topic) else { return Err(self.unknown_topic(topic)) };
@@ -207,7 +208,10 @@ impl Node {
         })?;
         Ok(LostGroup {
             group: partition_view.group,
-            holders: partition_view.holders(),
+            holders: match self.metadata().may_lack_move(partition_view) {
+                true => all_nodes(),
+                false => partition_view.holders(),
+            },
             partition: Some(partition_view.clone()),
         })
     }
@@ -433,7 +437,7 @@ impl Situation {
             Some(offsets) => uploads.verify(offsets).await,
             None => None,
         };
-        let complete_from = Voters::of(node, lost).complete_from(&candidates);
+        let complete_from = Voters::of(node, lost, found).complete_from(&candidates);
         let mut plans = BTreeMap::new();
         for (copy, history) in candidates {
             let (leader_epoch, end_offset) = (copy.leader_epoch, copy.end_offset.unsigned_abs());

@@ -96,9 +96,12 @@ impl PartitionHandle {
     /// Describes this replica's log for a comparison with the object store.
     #[doc(hidden)]
     pub fn copy_history(&self) -> CopyHistory {
+        let members = self.members();
+        let voters = members.nodes.iter().filter(|(replica, _)| members.voters.contains(replica));
         let log = &self.shared.reader.log;
         let last_epochs = log.epochs().into_iter().rev().take(EPOCHS_MAX);
         CopyHistory {
+            voters: voters.map(|(replica, node)| (*replica, *node)).collect(),
             local_start_offset: log.start().next_offset.max(self.log_start_offset()),
             manifest_generation: self.remote_pointer().map_or(0, |it| it.manifest.generation),
             epoch_starts: last_epochs.map(|epoch| (epoch.term, epoch.base_offset)).collect(),

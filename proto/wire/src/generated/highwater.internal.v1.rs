@@ -2445,6 +2445,9 @@ pub struct CopyHistory {
     /// Set if the copy is damaged, so that a recovery has to salvage it.
     #[prost(message, optional, tag = "6")]
     pub salvage: ::core::option::Option<SalvageSurvey>,
+    /// The node of each replica that votes according to this copy. Empty unless it is in service.
+    #[prost(btree_map = "uint64, uint64", tag = "7")]
+    pub voters: ::prost::alloc::collections::BTreeMap<u64, u64>,
 }
 /// What a salvage of a damaged copy gives up.
 #[derive(Clone, PartialEq, ::prost::Message)]

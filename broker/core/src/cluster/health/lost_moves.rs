@@ -9,16 +9,16 @@ use highwater_wire::{shell, v1};
 use super::reports::RESPONSE_TIMEOUT;
 use super::{Health, Survey};
 use crate::cluster::NodeId;
-use crate::cluster::membership::majority::MemberReports;
+use crate::cluster::membership::majority::{MemberReports, voters_of};
 use crate::cluster::node::Node;
-use crate::findings::{Kind, Step};
+use crate::findings::{Kind, Step, format_list};
 
 pub(super) struct LostMove {
     pub(super) topic: String,
     pub(super) partition: u32,
     leader: NodeId,
-    /// A node with a replica that the metadata lacks.
-    node: NodeId,
+    /// The nodes on which it runs.
+    nodes: Vec<NodeId>,
 }
 
 impl Node {
@@ -48,20 +48,22 @@ impl Survey {
         for (topic, partition) in partitions.iter_mut().filter(|(_, it)| it.leader != 0) {
             if let Some(placement) = self.placement(topic, partition)
                 && let Some(report) = reports.groups.get(&placement.group)
-                && let Some(node) = self.viewpoint.state.metadata.forgotten_voter(placement, report)
+                && self.viewpoint.state.metadata.lacks_move(placement, &voters_of(report))
             {
                 adopt_members(partition, report);
+                let (topic, nodes) = (topic.clone(), partition.replicas.clone());
                 let v1::Partition { partition, leader, .. } = *partition;
-                self.lost_moves.push(LostMove { topic: topic.clone(), partition, leader, node });
+                self.lost_moves.push(LostMove { topic, partition, leader, nodes });
             }
         }
     }
 
     pub(super) fn report_lost_moves(&self, name: impl Fn(&str) -> String, health: &mut Health) {
-        for LostMove { topic, partition, leader, node } in &self.lost_moves {
+        for LostMove { topic, partition, leader, nodes } in &self.lost_moves {
             let shown = name(topic);
             let cause = format!(
-                "{shown}/{partition} has a replica on node {node} that the recovered metadata lacks"
+                "{shown}/{partition} has moved to node {}, and the recovered metadata lacks that move",
+                format_list(nodes)
             );
             let finding = Kind::PartitionLost.of_topic(&shown, cause).needs_operator(true);
             health.push(if shown == *topic {

@@ -385,6 +385,11 @@ fn completeness_check(leader: &PartitionHandle) -> impl Fn(ReplicaId) -> bool {
     move |id| !is_changing && (id == own || has_all(id))
 }
 
+/// Returns the node of each voter.
+pub(crate) fn voters_of(report: &GroupMembers) -> BTreeMap<ReplicaId, NodeId> {
+    report.members.iter().filter(|it| it.is_voter).map(|it| (it.replica_id, it.node_id)).collect()
+}
+
 /// Extracts the result of a request for a single group.
 fn single_group_report(report: GetMembersResponse) -> Option<(GroupMembers, u64)> {
     report.groups.into_iter().next().map(|group| (group, report.metadata_index))

@@ -4,10 +4,11 @@
 //! unknown. All ids and the metadata index therefore continue from a common floor, far above any id
 //! that can have been issued.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_wire::feature_level;
-use highwater_wire::internal::{GroupMembers, MetadataOutcome, RecoverMetadata};
+use highwater_wire::internal::{MetadataOutcome, RecoverMetadata};
 
 use super::{Metadata, rejected};
 use crate::cluster::view::PartitionView;
@@ -76,18 +77,20 @@ impl Metadata {
             && partition.replicas.iter().all(|(replica, _)| *replica < self.id_floor)
     }
 
-    /// Returns a node whose replica votes in a partition because of a move that a recovery has lost.
-    pub(crate) fn forgotten_voter(
+    /// Whether a partition's actual `voters` result from a move that a recovery has lost.
+    pub(crate) fn lacks_move(
         &self,
         partition: &PartitionView,
-        report: &GroupMembers,
-    ) -> Option<NodeId> {
-        let forgotten = report.members.iter().find(|it| {
-            it.is_voter
-                && it.replica_id < self.id_floor
-                && !partition.knows(it.replica_id, it.node_id)
-        });
-        forgotten.filter(|_| self.may_lack_move(partition)).map(|it| it.node_id)
+        voters: &BTreeMap<ReplicaId, NodeId>,
+    ) -> bool {
+        let PartitionView { replicas, target, .. } = partition;
+        let is_old = |replica: &ReplicaId| *replica < self.id_floor;
+        let has_added = voters.iter().any(|(id, node)| is_old(id) && !partition.knows(*id, *node));
+        let mut staying = replicas.iter().filter(|it| target.is_empty() || target.contains(it));
+        // A newer voter is from a later change, which this node may not have applied yet.
+        let has_removed =
+            voters.keys().all(is_old) && staying.any(|(id, _)| !voters.contains_key(id));
+        self.may_lack_move(partition) && (has_added || has_removed)
     }
 
     /// Gives every node a new metadata replica id. `source` gets `first`, which it already uses.

@@ -104,8 +104,13 @@ pub(super) fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse,
     let (replicas, clock) = (&node.inner.replicas, &node.inner.deps.clock);
     let is_due = |it: &mut Survey| it.retry_at.is_some_and(|at| at <= clock.monotonic());
     replicas.survey_of(group).lock().take_if(is_due);
-    let damage = replicas.lasting_failure(group);
-    let copies = local_copies(node, group, damage, &live_holders(node, group))?;
+    let removal = is_assigned_again(node, group).then(|| "its replica was removed".to_owned());
+    let damage = removal.clone().or_else(|| replicas.lasting_failure(group));
+    let mut copies = local_copies(node, group, damage, &live_holders(node, group))?;
+    // A recovery salvages such a replica like a missing directory, but it is only empty.
+    for copy in copies.iter_mut().filter(|it| removal.is_some() && it.set_aside.is_none()) {
+        (copy.damage, copy.leader_epoch, copy.last_index) = (None, 0, 0);
+    }
     // A recovery has already ended the conflict of a replica that is being replaced.
     let conflict =
         copies.iter().find_map(|copy| copy.conflict).filter(|_| !node.is_replaced(group));
@@ -129,6 +134,14 @@ pub(super) fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse,
         damage: copy.damage.unwrap_or_default(),
     });
     Ok(GetCopiesResponse { copies: reported.collect(), history, awaits_replacement: false })
+}
+
+/// Whether recovered metadata assigns a replica that this node has given up. The node never creates
+/// that replica again, so only a recovery can restart the partition here.
+fn is_assigned_again(node: &Node, group: GroupId) -> bool {
+    let assigned = node.metadata().topics.partition(group).and_then(|it| it.assigned_to(node.id()));
+    assigned.is_some_and(|replica| node.inner.fences.is_retired(group, replica))
+        && node.engine().lacks_directory(group)
 }
 
 /// Returns this node's copies, best first. If its replica has failed with `damage`, a survey decides

@@ -10,10 +10,11 @@ use futures::future::join_all;
 use highwater_wire::internal::{Fence, GetMembersRequest, GroupMembers};
 use highwater_wire::v1::ReplicaCopy;
 
+use super::copies::FoundCopies;
 use super::peers::ask;
 use super::voters::Voters;
 use super::{LostGroup, recovery_error};
-use crate::cluster::membership::majority::quorum_shortfall;
+use crate::cluster::membership::majority::{quorum_shortfall, voters_of};
 use crate::cluster::node::Node;
 use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
@@ -27,8 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) enum Need {
     /// It has lost its majority, or is in conflict.
     Lost,
-    /// It has a leader and runs on these nodes, but with members that a recovery of the metadata has
-    /// forgotten. Neither a move nor a repair can change those.
+    /// It has moved to these nodes, which a recovery of the metadata has forgotten. Neither a move nor
+    /// a repair can change its members then.
     Misassigned(Vec<NodeId>),
 }
 
@@ -36,19 +37,18 @@ pub(super) enum Need {
 pub(super) async fn find_need(
     node: &Node,
     lost: &LostGroup,
-    copies: &[ReplicaCopy],
+    found: &FoundCopies,
 ) -> Result<Need, String> {
+    let copies = &found.replicas.copies;
     let mut others = node.other_nodes();
     others.retain(|id, _| node.is_alive(*id) || copies.iter().any(|copy| copy.node_id == *id));
     let report = settled_members(node, lost.group, &others).await.map_err(|id| {
         format!("node {id} may lead the group, but does not respond; try again, or restart it")
     })?;
     if let Some(report) = report {
-        if let Some(partition) = &lost.partition
-            && node.metadata().forgotten_voter(partition, &report).is_some()
-        {
-            let voters = report.members.iter().filter(|member| member.is_voter);
-            return Ok(Need::Misassigned(voters.map(|voter| voter.node_id).collect()));
+        let voters = voters_of(&report);
+        if lost.partition.as_ref().is_some_and(|it| node.metadata().lacks_move(it, &voters)) {
+            return Ok(Need::Misassigned(voters.into_values().collect()));
         }
         if has_majority(&report) {
             let why =
@@ -56,7 +56,10 @@ pub(super) async fn find_need(
             return Err(why.to_owned());
         }
     }
-    let voters = Voters::of(node, lost);
+    let voters = Voters::of(node, lost, found);
+    if let Some(nodes) = voters.moved_to {
+        return Ok(Need::Misassigned(nodes));
+    }
     let is_usable =
         |copy: &&ReplicaCopy| voters.includes(copy) && copy.damage.is_empty() && !copy.is_set_aside;
     let mut usable: Vec<NodeId> = copies.iter().filter(is_usable).map(|it| it.node_id).collect();

@@ -4,6 +4,7 @@ use highwater_wire::internal::CopyHistory;
 use highwater_wire::v1::ReplicaCopy;
 
 use super::LostGroup;
+use super::copies::FoundCopies;
 use crate::cluster::NodeId;
 use crate::cluster::node::Node;
 
@@ -18,22 +19,29 @@ pub(super) struct Voters {
     is_alone: bool,
     /// The leader epoch of the last recovery.
     recovered_at: u64,
+    /// The nodes that vote instead according to the best copy, if the metadata lacks that move.
+    pub(super) moved_to: Option<Vec<NodeId>>,
 }
 
 impl Voters {
-    pub(super) fn of(node: &Node, group: &LostGroup) -> Self {
+    pub(super) fn of(node: &Node, group: &LostGroup, found: &FoundCopies) -> Self {
         let recovered_at = node.inner.fences.get(group.group).leader_epoch;
         let Some(partition) = &group.partition else {
             let nodes = node.metadata().metadata_target().voters.into_values().collect();
             let is_alone = group.holders.len() == 1;
-            return Self { nodes, lost: Vec::new(), is_moving: false, is_alone, recovered_at };
+            let (lost, moved_to) = (Vec::new(), None);
+            return Self { nodes, lost, is_moving: false, is_alone, recovered_at, moved_to };
         };
+        let mut logged = found.candidates().into_iter().map(|(_, history)| history.voters);
+        let logged = logged.find(|voters| !voters.is_empty());
+        let moved = logged.filter(|voters| node.metadata().lacks_move(partition, voters));
         Self {
             nodes: partition.replica_nodes().collect(),
             lost: node.nodes_with_lost_replicas(partition),
-            is_moving: !partition.target.is_empty(),
+            is_moving: !partition.target.is_empty() || moved.is_some(),
             is_alone: false,
             recovered_at,
+            moved_to: moved.map(|voters| voters.into_values().collect()),
         }
     }
 
@@ -81,6 +89,7 @@ mod tests {
                 is_moving: false,
                 is_alone: false,
                 recovered_at: 0,
+                moved_to: None,
             };
             let copy = |(node_id, &(last_index, lacks_tail)): (u64, &(u64, Option<bool>))| {
                 let salvage =

@@ -169,10 +169,11 @@ impl QueueUpdate {
             });
             return Ok(());
         }
-        if self.unmatched.is_partial && self.unmatched.count == 0 {
-            if let Ok(count) = losses::in_time(count_by_listing(admin, &self.name, filter)).await {
-                self.unmatched = Unmatched { count, is_partial: false };
-            }
+        if self.unmatched.is_partial
+            && self.unmatched.count == 0
+            && let Ok(count) = losses::in_time(count_by_listing(admin, &self.name, filter)).await
+        {
+            self.unmatched = Unmatched { count, is_partial: false };
         }
         if discards_waiting || self.unmatched.is_none() {
             return Ok(());

@@ -344,10 +344,13 @@ async fn health_responds_within_the_timeout_of_a_client_although_a_node_is_slow(
     let client = client.request_timeout(Duration::from_secs(5)).connect().await.unwrap();
     network.faults[index_of(3)].send_modify(|faults| faults.delay = Duration::from_millis(1_500));
     let admin = client.admin();
+    // If node 3 responds first, it reports its links, because its own calls are not delayed.
+    let names_node = |it: &v1::HealthFinding| match it.kind.as_str() {
+        "link_slow" => it.cause.contains("nodes 1 and 3"),
+        _ => it.resource == "node" && it.name == "3",
+    };
     until("a report that names node 3", || async {
-        admin.survey_health(true).await.is_ok_and(|report| {
-            report.findings.iter().any(|it| it.resource == "node" && it.name == "3")
-        })
+        admin.survey_health(true).await.is_ok_and(|report| report.findings.iter().any(names_node))
     })
     .await;
     until("a verdict", || async { admin.check_health(Some(1)).await.is_ok_and(|it| !it.is_safe) })

@@ -86,7 +86,7 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
                 return show_selection(session, &selected);
             }
             // A script that lacks --yes fails even while nothing matches.
-            if !selected.is_empty() || !output::is_interactive() {
+            if !selected.is_empty() || !(session.yes || output::is_interactive()) {
                 let count = output::count(selected.len(), "schedule");
                 session.confirm(&format!("cancels {count}{scope}"))?;
             }

@@ -171,8 +171,12 @@ fn schedules_of_a_topic_or_prefix_are_counted_and_then_cancelled() {
     let misspelt = cancel(&["-y", "--topic", "ordres", "--created-by", "shop"]);
     assert!(misspelt.status.success() && stderr(&misspelt).contains("'ordres'"), "{misspelt:?}");
     assert!(stderr(&cancel(&["trial"])).contains("are still scheduled"));
-    assert_eq!(stderr(&cancel(&["-y", "--prefix", "tri"])), "cancelled 1 schedule\n");
-    assert_eq!(stderr(&cancel(&["-y", "--topic", "orders"])), "cancelled 1 schedule\n");
+    for (option, value, scope) in
+        [("--prefix", "tri", "with prefix 'tri'"), ("--topic", "orders", "for topic 'orders'")]
+    {
+        let expected = format!("this cancels 1 schedule {scope}\ncancelled 1 schedule\n");
+        assert_eq!(stderr(&cancel(&["-y", option, value])), expected);
+    }
     assert_eq!(listed(&cluster, &[]), ["other"]);
     assert_eq!(stderr(&cancel(&["other"])), "cancelled schedule 'other'\n");
     assert_eq!(cancel(&["other", "--dry-run"]).status.code(), Some(3));

@@ -216,6 +216,13 @@ impl Node {
         })
     }
 
+    /// Returns the other nodes that may be recovering `group`. Nodes without metadata send no
+    /// heartbeats, so for that group they need not count as alive.
+    fn recovery_peers(&self, group: GroupId) -> BTreeMap<NodeId, String> {
+        let nodes = self.other_nodes().into_iter();
+        nodes.filter(|(id, _)| group == METADATA_GROUP || self.is_alive(*id)).collect()
+    }
+
     /// Lists this node's copies of a Raft group's log.
     pub async fn copies_here(&self, group: GroupId) -> Vec<v1::ReplicaCopy> {
         self.get_copies(group).await.copies

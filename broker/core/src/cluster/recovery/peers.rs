@@ -1,22 +1,11 @@
 //! Asks the other nodes about a group, without taking a missing response for a negative one.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::cluster::node::Node;
+use crate::cluster::NodeId;
 use crate::cluster::peer::PeerError;
-use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
-
-impl Node {
-    /// Returns the other nodes that may be recovering `group`. Nodes without metadata send no
-    /// heartbeats, so for that group they need not count as alive.
-    pub(super) fn recovery_peers(&self, group: GroupId) -> BTreeMap<NodeId, String> {
-        let nodes = self.other_nodes().into_iter();
-        nodes.filter(|(id, _)| group == METADATA_GROUP || self.is_alive(*id)).collect()
-    }
-}
 
 /// Returns the response of `node`, or `None` if it is dead or too old for the call. Fails with its ID
 /// if it is running, but has not responded.

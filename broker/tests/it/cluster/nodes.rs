@@ -136,7 +136,17 @@ impl Nodes {
 
     /// Starts a node without waiting for it to be ready.
     pub(crate) async fn run(&mut self, index: usize) {
-        self.try_run(index).await.unwrap();
+        // A child of another test holds this process's old sockets until it executes its program.
+        let is_in_use = |error: &StartError| error.to_string().contains("in use by another");
+        let start = async {
+            loop {
+                match self.try_run(index).await {
+                    Err(error) if is_in_use(&error) => tokio::time::sleep(RETRY_BACKOFF).await,
+                    started => return started.unwrap(),
+                }
+            }
+        };
+        soon("the node's start", start).await;
     }
 
     pub(crate) async fn try_run(&mut self, index: usize) -> Result<(), StartError> {

@@ -102,14 +102,14 @@ def fill(cluster: Cluster, saved: Path, stop: signal.Signals) -> Ledger:
     return ledger
 
 
-def follow_advice(cluster: Cluster, advice: str, reports: Reports) -> None:
-    """Runs the commands that `advice` names."""
+def follow_advice(cluster: Cluster, advice: str, server: str, reports: Reports) -> None:
+    """Runs the commands that `advice` names, with the option `server` if that is not empty."""
     for command in re.findall(r"'broker-cli (cluster replace-replica [^']*)'", advice):
-        cluster.attempt(command)
+        cluster.attempt(f"{command} {server}")
     found = re.search(r"'broker-cli (cluster recover --all[^']*)'", advice)
     # With a majority of intact replicas, no recovery may be needed.
     if found and len(cluster.nodes) == 1:
-        result = cluster.attempt(f"{found[1]} -o json")
+        result = cluster.attempt(f"{found[1]} -o json {server}")
         recoveries = json.loads(result.stdout or "[]")
         reports.add([it for it in recoveries if it["recovered"]], result.stderr)
 
@@ -134,7 +134,13 @@ def settle(cluster: Cluster, ledger: Ledger, reports: Reports) -> None:
         if health.returncode != 0:
             time.sleep(0.3)
             problem = " ".join((health.stdout + health.stderr).split())
-            follow_advice(cluster, problem, reports)
+            server = ""
+            # Damaged metadata may hide that authorization is on.
+            if len(cluster.nodes) == 1 and "serves only its admin socket" in problem:
+                server = f"--server=unix:{cluster.directory(VICTIM) / 'admin.sock'}"
+                health = cluster.attempt(f"cluster health --timeout=5s {server}")
+                problem = " ".join((health.stdout + health.stderr).split())
+            follow_advice(cluster, problem, server, reports)
             continue
         try:
             for topic in ledger.ids if len(cluster.nodes) > 1 else ():

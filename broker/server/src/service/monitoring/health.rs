@@ -146,10 +146,8 @@ impl MonitoringService {
         let Some(survey) = &found.survey else {
             let mut health = Health::default();
             health.availability.is_metadata_leaderless = true;
-            let first = match self.cluster.cluster_id().is_empty() {
-                true => "the responding node has not joined a cluster yet",
-                false => "the responding node does not have the cluster's metadata yet",
-            };
+            // The checks say whether it has not joined yet, or its metadata is damaged.
+            let first = "the responding node does not have the cluster's metadata";
             for cause in [first.to_owned()].into_iter().chain(self.node.ready_state().checks) {
                 health.push(Kind::NodeNotJoined.of_cluster(cause));
             }

@@ -239,11 +239,6 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("'{text}' is not a valid size: write 500, 64KiB or 10MB"))
 }
 
-/// Whether a user can be asked for confirmation.
-pub(crate) fn is_interactive() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,15 +1,31 @@
 //! Asks for confirmation before a command destroys something, or previews it.
 
-use std::io::{self, BufRead, Write};
+use std::io::{self, BufRead, IsTerminal, Write};
 
 use highwater_client::escape;
 use serde_json::json;
 
 use super::{Session, report};
 use crate::failure::Failure;
-use crate::output::{is_interactive, notice};
+use crate::output::notice;
 
 impl Session {
+    /// Whether [`Self::confirm`] prompts the user.
+    pub(super) fn will_ask(&self) -> bool {
+        !self.yes && is_interactive()
+    }
+
+    /// Fails without `--yes` and a terminal, so that a script fails whatever the cluster's state.
+    pub(super) fn check_can_confirm(&self, loss: &str) -> Result<(), Failure> {
+        if self.yes || is_interactive() {
+            return Ok(());
+        }
+        let message = format!(
+            "nothing was done: this {loss}, and there is no terminal to ask for confirmation"
+        );
+        Err(Failure::usage(message).hint("add --yes to confirm"))
+    }
+
     /// Asks on the terminal, or with `--yes` only prints `loss`, which completes a sentence that begins
     /// with "This". The prompt names the cluster, because a leftover variable may have selected it.
     pub(super) fn confirm(&self, loss: &str) -> Result<(), Failure> {
@@ -18,12 +34,7 @@ impl Session {
             notice(&format!("this {}", escape::line(loss)));
             return Ok(());
         }
-        if !is_interactive() {
-            let message = format!(
-                "nothing was done: this {loss}, and there is no terminal to ask for confirmation"
-            );
-            return Err(Failure::usage(message).hint("add --yes to confirm"));
-        }
+        self.check_can_confirm(loss)?;
         notice(&format!("Cluster: {} ({})", self.profile.servers, self.source));
         let mut stderr = io::stderr();
         write!(stderr, "This {}. Continue? [y/N] ", escape::line(loss))?;
@@ -45,10 +56,14 @@ impl Session {
     /// Asks on a terminal. Otherwise prints a warning and continues, because existing scripts make
     /// these changes without `--yes`.
     pub(super) fn confirm_or_warn(&self, loss: &str) -> Result<(), Failure> {
-        if !self.yes && is_interactive() {
+        if self.will_ask() {
             return self.confirm(loss);
         }
         notice(&format!("warning: this {loss}"));
         Ok(())
     }
+}
+
+fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
 }

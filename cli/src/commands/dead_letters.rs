@@ -116,7 +116,7 @@ async fn confirm_selection(
     args: &LetterArgs,
 ) -> Result<Letters, Failure> {
     let selected = args.select(all);
-    if session.yes || !args.ranges.is_empty() || !output::is_interactive() {
+    if !args.ranges.is_empty() || !session.will_ask() {
         return Ok(selected);
     }
     let counted = count_letters(session, admin, selected.clone()).await;
@@ -173,7 +173,7 @@ pub(super) async fn dismiss(
     all: Letters,
     args: &LetterArgs,
 ) -> Result<(), Failure> {
-    if args.ranges.is_empty() && (session.yes || !output::is_interactive()) {
+    if args.ranges.is_empty() && !session.will_ask() {
         session.confirm("gives up on the selected dead letters")?;
     }
     let admin = session.connect().await?.admin();

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{Session, report};
 use crate::failure::{Exit, Failure};
-use crate::output::{is_interactive, notice};
+use crate::output::notice;
 
 /// The longest that a preview delays its command.
 const PREVIEW_TIMEOUT: Duration = Duration::from_secs(8);
@@ -26,9 +26,7 @@ pub(super) async fn dry_run(session: &Session, change: Change) -> Result<(), Fai
 
 /// Prints what `change` destroys, and asks for confirmation unless `--yes` was given.
 pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<(), Failure> {
-    if !session.yes && !is_interactive() {
-        session.confirm(&uncounted_summary(&change))?;
-    }
+    session.check_can_confirm(&uncounted_summary(&change))?;
     // A share group without queues has no preview, and can still be deleted.
     let must_exist = !session.yes && !matches!(change, Change::DeleteGroup(_));
     let preview = match request(&session.connect().await?.admin(), &change).await {

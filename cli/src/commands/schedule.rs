@@ -85,10 +85,10 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
             if dry_run {
                 return show_selection(session, &selected);
             }
-            // A script that lacks --yes fails even while nothing matches.
-            if !selected.is_empty() || !(session.yes || output::is_interactive()) {
-                let count = output::count(selected.len(), "schedule");
-                session.confirm(&format!("cancels {count}{scope}"))?;
+            let loss = format!("cancels {}{scope}", output::count(selected.len(), "schedule"));
+            match selected.is_empty() {
+                true => session.check_can_confirm(&loss)?,
+                false => session.confirm(&loss)?,
             }
             let mut cancelled = Vec::new();
             let outcome = cancel_all(session, &selected, &mut cancelled).await;

@@ -13,7 +13,7 @@ use crate::commands::topic::check_partitions;
 use crate::commands::{Session, losses};
 use crate::env;
 use crate::failure::{Exit, Failure};
-use crate::output::{self, Format, is_interactive, list};
+use crate::output::{self, Format, list};
 use crate::position::Timestamp;
 use crate::views::TrimView;
 
@@ -29,8 +29,8 @@ pub(super) async fn run(session: &Session, trim: Trim) -> Result<(), Failure> {
         .hint("to delete all current events, use '--to end'"));
     }
     let loss = format!("deletes events from topic '{name}'");
-    if !session.yes && !is_interactive() && !trim.dry_run {
-        session.confirm(&loss)?;
+    if !trim.dry_run {
+        session.check_can_confirm(&loss)?;
     }
     let admin = session.connect().await?.admin();
     let partitions = select_partitions(session, &admin, &trim, to).await?;

@@ -42,6 +42,14 @@ pub fn command(command: &str, name: &str, rest: &str) -> String {
     format!("{command}{options} -- {quoted}{arguments}")
 }
 
+/// Returns a command line without options. Its `arguments` follow `--` if one looks like an option.
+#[doc(hidden)]
+pub fn with_arguments(command: &str, arguments: &[&str]) -> String {
+    let separator = if arguments.iter().any(|it| it.starts_with('-')) { " --" } else { "" };
+    let quoted = Vec::from_iter(arguments.iter().map(|it| quote(it)));
+    format!("{command}{separator} {}", quoted.join(" "))
+}
+
 /// Returns an option with its value, which follows `=` if it looks like an option itself.
 #[doc(hidden)]
 pub fn option(name: &str, value: &str) -> String {
@@ -72,6 +80,8 @@ mod tests {
         assert_eq!(command("trim", "-a", " -p 1"), "trim -p 1 -- -a");
         assert_eq!(command("register", "-a", " FILE --type x"), "register --type x -- -a FILE");
         assert_eq!(command("delete", "--all", ""), "delete -- --all");
+        assert_eq!(with_arguments("may", &["ada", "a b"]), "may ada 'a b'");
+        assert_eq!(with_arguments("may", &["ada", "-a"]), "may -- ada -a");
         assert_eq!([option("--to", "-1"), option("--to", "a b")], ["--to=-1", "--to 'a b'"]);
     }
 

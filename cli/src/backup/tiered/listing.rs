@@ -99,8 +99,9 @@ fn summarize(remote: &Remote, topic: &StoredTopic, options: &str) -> Option<List
             (_, 1) => " --history 1".to_owned(),
             _ => format!(" --history {history} --as '{{topic}}-history-{history}'"),
         };
-        let (name, url, id) = (shell::quote(name), shell::quote(url), shell::quote(id));
-        format!("broker-cli topic restore {name} --from {url} --id {id}{choice}{skip}{options}")
+        let (from, id) = (shell::option("--from", url), shell::option("--id", id));
+        let rest = format!(" {from} {id}{choice}{skip}{options}");
+        shell::command("broker-cli topic restore", name, &rest)
     };
     let commands = (1..=histories).filter_map(|history| Some(command(name.as_deref()?, history)));
     Some(ListedTopic {

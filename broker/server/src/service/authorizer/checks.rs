@@ -274,18 +274,21 @@ fn denial(
             format!("A deny rule of {} applies ({})", rule.principal, rights::format_rule(rule))
         }
         None => {
-            let target = match resource {
-                Resource::Topic(name) => format!("topic {}", shell::quote(name)),
-                Resource::Group(name) => format!("group {}", shell::quote(name)),
-                Resource::Transaction(name) => format!("transaction {}", shell::quote(name)),
-                Resource::Queue(name) => format!("queue {}", shell::quote(name)),
-                Resource::Subject(name) => format!("subject {}", shell::quote(name)),
-                Resource::Cluster => "cluster".to_owned(),
+            let target: &[&str] = match resource {
+                Resource::Topic(name) => &["topic", name],
+                Resource::Group(name) => &["group", name],
+                Resource::Transaction(name) => &["transaction", name],
+                Resource::Queue(name) => &["queue", name],
+                Resource::Subject(name) => &["subject", name],
+                Resource::Cluster => &["cluster"],
             };
-            let user = shell::quote(principal.name());
-            format!(
-                "An administrator can grant it: broker-cli user may {user} {permission} {target}"
-            )
+            let arguments = [&[principal.name(), permission], target].concat();
+            let command = shell::with_arguments("broker-cli user may", &arguments);
+            // `user may` would grant every name with that prefix.
+            match target.last().is_some_and(|name| name.ends_with('*')) {
+                true => "An administrator can grant it with 'broker-cli acl add'".to_owned(),
+                false => format!("An administrator can grant it: {command}"),
+            }
         }
     };
     BrokerError::NotAllowed {
@@ -303,6 +306,14 @@ mod tests {
         let error = denial(&user, Right::Consume, Resource::Group("it's $(a) group"), None);
         let command = r"broker-cli user may 'auth0|7' consume group 'it'\''s $(a) group'";
         assert!(error.to_string().ends_with(command), "{error}");
+    }
+
+    #[test]
+    fn suggested_command_grants_exactly_the_name() {
+        let user = Principal::authenticated("ada", AuthMethod::Certificate);
+        let error = |name| denial(&user, Right::Consume, Resource::Group(name), None).to_string();
+        assert!(error("-a").ends_with("broker-cli user may -- ada consume group -a"));
+        assert!(!error("a*").contains("user may"));
     }
 
     #[test]

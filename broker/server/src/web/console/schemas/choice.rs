@@ -125,10 +125,11 @@ impl SchemaOptions {
         let mut flags = Vec::new();
         for part in RecordPart::BOTH {
             let Some((selector, message)) = self.chosen(part, fields).map(split) else { continue };
-            flags.push(format!(" --{}-schema {}", part.name(), shell::quote(selector)));
-            flags.extend(
-                message.map(|it| format!(" --{}-message {}", part.name(), shell::quote(it))),
-            );
+            let option = |suffix: &str, value: &str| {
+                format!(" {}", shell::option(&format!("--{}-{suffix}", part.name()), value))
+            };
+            flags.push(option("schema", selector));
+            flags.extend(message.map(|it| option("message", it)));
         }
         flags.concat()
     }

@@ -63,6 +63,7 @@ struct LostGroup {
 struct Situation {
     lost: LostGroup,
     found: FoundCopies,
+    voters: Voters,
     uploads: Uploads,
     conflict: Option<Conflict>,
 }
@@ -98,11 +99,12 @@ impl Node {
         let (found, uploads) =
             futures::join!(FoundCopies::find(self, &lost), self.find_uploads(lost.group));
         let conflict = Conflict::find(self, &lost, &found).await;
-        let mut situation = Situation { lost, found, uploads, conflict };
+        let voters = Voters::of(self, &lost, &found);
+        let mut situation = Situation { lost, found, voters, uploads, conflict };
         let mut plans = situation.plan(self, choice).await;
-        let Situation { lost, found, conflict, .. } = &situation;
+        let Situation { lost, found, voters, conflict, .. } = &situation;
         let need = match conflict {
-            None => leaders::find_need(self, lost, found).await,
+            None => leaders::find_need(self, lost, found, voters).await,
             Some(_) => Ok(Need::Lost),
         };
         if let Ok(Need::Misassigned(_)) = need {
@@ -122,7 +124,7 @@ impl Node {
 
     async fn execute_recovery(
         &self,
-        Situation { lost, found, uploads, conflict }: &Situation,
+        Situation { lost, found, uploads, conflict, .. }: &Situation,
         need: &Need,
         from: NodeId,
         plan: &RecoveryPlan,
@@ -428,7 +430,7 @@ fn best_copy(
 impl Situation {
     /// Returns what a recovery from each node with a usable copy would do.
     async fn plan(&mut self, node: &Node, choice: UploadsChoice) -> BTreeMap<NodeId, RecoveryPlan> {
-        let Self { lost, found, uploads, conflict } = self;
+        let Self { lost, found, voters, uploads, conflict } = self;
         let candidates = found.candidates();
         // Only objects that would replace local records, or continue them, decide anything.
         let stored_to = uploads.end_offset();
@@ -444,7 +446,7 @@ impl Situation {
             Some(offsets) => uploads.verify(offsets).await,
             None => None,
         };
-        let complete_from = Voters::of(node, lost, found).complete_from(&candidates);
+        let complete_from = voters.complete_from(&candidates);
         let mut plans = BTreeMap::new();
         for (copy, history) in candidates {
             let (leader_epoch, end_offset) = (copy.leader_epoch, copy.end_offset.unsigned_abs());

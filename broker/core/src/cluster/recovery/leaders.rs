@@ -38,6 +38,7 @@ pub(super) async fn find_need(
     node: &Node,
     lost: &LostGroup,
     found: &FoundCopies,
+    voters: &Voters,
 ) -> Result<Need, String> {
     let copies = &found.replicas.copies;
     let mut others = node.other_nodes();
@@ -56,9 +57,8 @@ pub(super) async fn find_need(
             return Err(why.to_owned());
         }
     }
-    let voters = Voters::of(node, lost, found);
-    if let Some(nodes) = voters.moved_to {
-        return Ok(Need::Misassigned(nodes));
+    if let Some(nodes) = &voters.moved_to {
+        return Ok(Need::Misassigned(nodes.clone()));
     }
     let is_usable =
         |copy: &&ReplicaCopy| voters.includes(copy) && copy.damage.is_empty() && !copy.is_set_aside;

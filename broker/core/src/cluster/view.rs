@@ -152,4 +152,13 @@ impl ReadyState {
     pub fn first_waiting(&self) -> Option<&str> {
         self.checks.iter().map(String::as_str).find(|check| check.starts_with(Self::WAITING))
     }
+
+    /// Returns the checks that have not passed, and the replicas that are out of service.
+    #[doc(hidden)]
+    pub fn problems(&self) -> impl Iterator<Item = &str> {
+        self.checks.iter().filter_map(|check| match check.starts_with(Self::WAITING) {
+            true => Some(check.as_str()),
+            false => check.strip_prefix("ok quarantine: "),
+        })
+    }
 }

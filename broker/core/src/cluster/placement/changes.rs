@@ -57,6 +57,7 @@ fn describe_move(partition: &PartitionView) -> String {
     let new: Vec<NodeId> = arriving(partition).collect();
     let is_in_place = new.iter().all(|node| partition.replica_nodes().any(|it| it == *node));
     match format_list(&new) {
+        _ if from == to && new.is_empty() => format!("is completing a move to nodes {to}"),
         new if new.is_empty() => format!("is moving from nodes {from} to nodes {to}"),
         new if is_in_place => format!("gets a new replica in place of its old one on node {new}"),
         new => format!("is moving from nodes {from} to nodes {to}: node {new} gets a new replica"),

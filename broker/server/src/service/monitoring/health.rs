@@ -148,7 +148,7 @@ impl MonitoringService {
             health.availability.is_metadata_leaderless = true;
             // The checks say whether it has not joined yet, or its metadata is damaged.
             let first = "the responding node does not have the cluster's metadata";
-            for cause in [first.to_owned()].into_iter().chain(self.node.ready_state().checks) {
+            for cause in [first].into_iter().chain(self.node.ready_state().problems()) {
                 health.push(Kind::NodeNotJoined.of_cluster(cause));
             }
             return health;

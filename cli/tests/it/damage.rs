@@ -1,6 +1,8 @@
 //! The ways out of damage and conflicts: `cluster recover`, `cluster lost-events`, and the uploader's
 //! refusal to delete what its log lacks. `scripts/damage` tries every kind of file.
 
+use std::path::PathBuf;
+
 use highwater_remote::MemoryStore;
 use highwater_testing::until;
 use serde_json::{Value, json};
@@ -39,10 +41,14 @@ impl Nodes {
         copy_dir(&data_dir.join("groups/1"), &data_dir.join("set-aside/1-1"));
     }
 
-    fn damage_in(&self, index: usize, directory: &str, text: &str) {
+    fn segment(&self, index: usize, directory: &str) -> PathBuf {
         let entries = std::fs::read_dir(self.data_dirs[index].join(directory)).unwrap();
         let mut paths = entries.map(|entry| entry.unwrap().path());
-        let segment = paths.find(|path| path.extension().is_some_and(|it| it == "log")).unwrap();
+        paths.find(|path| path.extension().is_some_and(|it| it == "log")).unwrap()
+    }
+
+    fn damage_in(&self, index: usize, directory: &str, text: &str) {
+        let segment = self.segment(index, directory);
         let mut bytes = std::fs::read(&segment).unwrap();
         let at = bytes.windows(text.len()).position(|window| window == text.as_bytes()).unwrap();
         bytes[at] ^= 1;
@@ -524,4 +530,43 @@ fn a_restored_node_deletes_no_newer_upload_and_can_continue_from_it() {
     nodes.run_ok("cluster recover --all --prefer-uploads");
     publish("new\n", 3);
     assert_eq!(nodes.run_ok("consume orders"), "old\npaid\nnew\n");
+}
+
+#[test]
+fn damaged_metadata_of_a_single_node_can_be_recovered_only_through_the_admin_socket() {
+    // A cluster that has shrunk still has the addresses of its founders.
+    for founders in [1, 2] {
+        let nodes = Nodes::start(founders);
+        if founders == 2 {
+            nodes.run_ok("cluster remove-node 2 --wait");
+        }
+        let socket = format!("unix:{}", nodes.data_dirs[0].join("admin.sock").display());
+        let local = |arguments: &[&str]| {
+            cli(nodes.dir.path(), &[&["--server", &socket, "--yes"], arguments].concat())
+        };
+        assert!(local(&["user", "add", "ada", "--may", "admin cluster"]).status.success());
+        assert!(local(&["auth", "on"]).status.success());
+        // A start empties the append journal, which would otherwise repair the segment.
+        nodes.kill(&[0]);
+        nodes.restart(&[0], || ());
+        nodes.kill(&[0]);
+        let segment = std::fs::File::options().write(true).open(nodes.segment(0, "groups/0"));
+        segment.unwrap().set_len(400).unwrap();
+
+        let servers = nodes.cluster.servers();
+        let recover = ["cluster", "recover", "--all"];
+        nodes.restart(&[0], || {
+            nodes.runtime.block_on(until("health names the remedy", || async {
+                stdout(&local(&["cluster", "health"])).contains("cluster recover --all")
+            }));
+            let health = stdout(&local(&["cluster", "health"]));
+            let options = ["--server", servers.split(',').next().unwrap(), "--yes", "--timeout=2s"];
+            let remote = cli(nodes.dir.path(), &[&options[..], &recover].concat());
+            // The node must become ready before an assertion fails.
+            let recovered = local(&recover);
+            assert!(stderr(&remote).contains("serves only its admin socket"), "{remote:?}");
+            assert!(recovered.status.success(), "{recovered:?}");
+            assert!(!health.contains("- ok "), "{health}");
+        });
+    }
 }

@@ -21,7 +21,9 @@ use tokio_util::sync::CancellationToken;
 use super::local_replicas::LocalReplicas;
 use super::membership::Membership;
 use super::membership::bootstrap::{self, BootstrapOutcome, Bootstrapper};
-use super::membership::identity::{FOREIGN_IDENTITY_REMEDY, IdentityError, open_identity};
+use super::membership::identity::{
+    FOREIGN_IDENTITY_REMEDY, IdentityError, metadata_state, open_identity,
+};
 use super::membership::joined::JoinRecord;
 use super::membership::rollback_timer::{FINALIZE_AFTER_MS, RollbackTimer};
 use super::membership::run_keeper::RunKeeper;
@@ -146,6 +148,9 @@ impl Node {
             resolved: Mutex::default(),
         };
         let is_member = !identity.cluster_id.is_empty();
+        // The metadata cannot tell, because it may be damaged and is not replayed yet.
+        let members = metadata_state(&deps.disk, &data_dir).map_err(failed)?.map(|it| it.nodes);
+        let may_have_been_alone = is_member && members.is_none_or(|nodes| nodes.len() == 1);
         let fences = Fences::open(Arc::clone(&deps.disk), &data_dir, is_member).map_err(failed)?;
         let rollback_timer =
             RollbackTimer::open(&config, &deps, identity.boot_counter, finalize_after_ms)
@@ -169,7 +174,7 @@ impl Node {
             membership: Membership::new(directory, identity, bootstrapper, joined),
             runs,
             metadata: MetadataClient::default(),
-            confirmation: Confirmation::new(confirmation),
+            confirmation: Confirmation::new(confirmation, may_have_been_alone),
             replicas: LocalReplicas::new(engine, Arc::clone(&deps.clock)),
             peers: Peers::new(Arc::clone(&deps.clock)),
             statuses: Default::default(),

@@ -48,6 +48,14 @@ impl Node {
         if !self.inner.membership.is_member() {
             return Some(self.inner.membership.waiting_reason());
         }
+        if self.inner.replicas.lasting_failure(METADATA_GROUP).is_some() {
+            return Some(
+                "the node cannot read users and permissions from its damaged metadata, so it serves \
+                 only its admin socket; on its machine, run 'broker-cli --server \
+                 unix:DATA_DIR/admin.sock cluster health'"
+                    .to_owned(),
+            );
+        }
         let period = match expires_at.is_zero() {
             true => "since it started".to_owned(),
             false => format!("for {:?} (auth.metadata_age_ms_max)", confirmation.policy.age_max),
@@ -75,7 +83,7 @@ impl Node {
         } else if confirmation.expires_at().is_zero() {
             // Not confirmed since startup: authorization may have been enabled while the node was
             // down, in the part of the log that it has not replayed yet, or before it joins.
-            view.nodes.len() == 1 || has_internal_tls
+            confirmation.may_have_been_alone || has_internal_tls
         } else {
             has_internal_tls && view.access.acls.has_administrator()
         }

@@ -26,6 +26,8 @@ impl Default for ConfirmationPolicy {
 /// A node's latest confirmation.
 pub(crate) struct Confirmation {
     pub(crate) policy: ConfirmationPolicy,
+    /// Whether the node may have been its cluster's only one when it stopped.
+    pub(crate) may_have_been_alone: bool,
     /// Expiry time on the monotonic clock; 0 until the first confirmation after startup.
     expires_at_ms: AtomicU64,
     /// Whether a peer's newer metadata has lacked this node since then.
@@ -33,8 +35,9 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
-    pub(crate) fn new(policy: ConfirmationPolicy) -> Self {
-        Self { policy, expires_at_ms: AtomicU64::new(0), was_replaced: AtomicBool::new(false) }
+    pub(crate) fn new(policy: ConfirmationPolicy, may_have_been_alone: bool) -> Self {
+        let (expires_at_ms, was_replaced) = (AtomicU64::new(0), AtomicBool::new(false));
+        Self { policy, may_have_been_alone, expires_at_ms, was_replaced }
     }
 
     pub(crate) fn expires_at(&self) -> Duration {

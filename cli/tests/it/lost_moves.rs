@@ -120,6 +120,14 @@ fn health_names_the_recovery_of_a_partition_that_runs_on_other_nodes() {
     it.repeat("cluster health", |output| findings.iter().all(|it| stdout(output).contains(it)));
     assert!(it.run_ok("cluster recover single --all --dry-run").contains("stop the producers"));
     it.start(&[1]);
+    // A leader that the metadata also lists must not hide the move.
+    it.repeat("topic describe triple -o json", |output| {
+        it.run("cluster transfer-leader triple -p 0 --to 2");
+        [1, 2].map(Value::from).contains(&json(output)["partitions"][0]["leader"])
+    });
+    it.repeat("cluster recover triple --all --dry-run", |output| {
+        stdout(output).contains("stop the producers")
+    });
     // This move cannot finish, and must not hide the remedy.
     it.run_ok("cluster move single -p 0 --to 2");
     for (topic, _, after) in moves {

@@ -1,5 +1,5 @@
-//! `cluster recover --all`: recovers every partition that has no leader or is in conflict, and
-//! first the metadata if that is needed and all nodes respond.
+//! `cluster recover --all`: recovers every partition that has no leader, is in conflict or runs on
+//! other nodes than assigned, and first the metadata if that is needed and all nodes respond.
 //!
 //! The broker rejects the recovery of a partition that needs none, so the command is safe to repeat.
 
@@ -48,6 +48,9 @@ struct Recovery {
     /// Whether the broker has refused, perhaps because the partition is about to have a leader.
     #[serde(skip)]
     is_rejected: bool,
+    /// Whether the partition has a leader, but runs on other nodes than assigned.
+    #[serde(skip)]
+    has_moved: bool,
     error: Option<String>,
     /// Why the chosen copy may lack acknowledged events, apart from `silent_nodes`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,11 +70,13 @@ struct Recovery {
     alternative: Option<String>,
 }
 
-/// A partition that may need a recovery.
+/// A partition, with the signs that it may need a recovery.
 struct Candidate {
     topic: String,
     partition: u32,
     is_available: bool,
+    /// Whether it has a quarantined replica, or cannot upload.
+    may_conflict: bool,
 }
 
 /// Chooses the copy to recover from, which must be on node `from` if that is given.
@@ -121,6 +126,7 @@ impl Recovery {
             recovered: false,
             is_in_doubt: false,
             is_rejected: found.rejection.is_some(),
+            has_moved: false,
             error: error.map(str::to_owned),
             store: StoreView::new(&found),
             continues_uploads: false,
@@ -200,8 +206,8 @@ pub(crate) async fn run(
         None => candidates_in_cluster(session, admin, blocked).await,
     };
     let (mut recoveries, mut unlisted) = loop {
-        let (lost, unlisted) = candidates().await?;
-        let recoveries = plan(admin, lost, from, choice).await?;
+        let (partitions, unlisted) = candidates().await?;
+        let recoveries = plan(session, admin, partitions, from, choice).await?;
         if recoveries.iter().all(|it| it.silent_nodes.is_empty()) || env::now() >= silent_until {
             break (recoveries, unlisted);
         }
@@ -264,6 +270,7 @@ async fn drop_serving(
         recoveries.retain(|it| {
             it.error.is_none()
                 || it.is_in_doubt
+                || it.has_moved
                 || it.loss.conflict_offset.is_some()
                 || down.contains(&(it.topic.as_str(), it.partition))
         });
@@ -380,23 +387,36 @@ async fn recover_metadata(
 }
 
 async fn plan(
+    session: &Session,
     admin: &Admin,
-    candidates: Vec<Candidate>,
+    mut candidates: Vec<Candidate>,
     from: Option<u64>,
     choice: UploadsChoice,
 ) -> Result<Vec<Recovery>, Failure> {
-    let plans =
-        stream::iter(candidates).map(|Candidate { topic, partition, is_available }| async move {
-            let context = format!("looking for copies of partition {partition} of '{topic}'");
-            // The client limits this call, which can take longer than the session's timeout.
-            let found = admin.recover_with(Lost::Partition(&topic, partition), None, choice).await;
-            let found = found.map_err(|error| Failure::from(error).context(&context))?;
-            let is_needed = !is_available || is_in_conflict(&found);
-            Ok::<_, Failure>(Vec::from_iter(
-                is_needed.then(|| Recovery::plan(topic, partition, found, from)),
-            ))
-        });
+    let lacks_moves = metadata_lacks_moves(session, admin).await?;
+    candidates.retain(|it| !it.is_available || it.may_conflict || lacks_moves);
+    let plans = stream::iter(candidates).map(|candidate| async move {
+        let Candidate { topic, partition, is_available, .. } = candidate;
+        let context = format!("looking for copies of partition {partition} of '{topic}'");
+        // The client limits this call, which can take longer than the session's timeout.
+        let found = admin.recover_with(Lost::Partition(&topic, partition), None, choice).await;
+        let found = found.map_err(|error| Failure::from(error).context(&context))?;
+        let has_moved = is_available && lacks_moves && found.rejection.is_none();
+        let is_needed = !is_available || has_moved || is_in_conflict(&found);
+        Ok::<_, Failure>(Vec::from_iter(
+            is_needed
+                .then(|| Recovery { has_moved, ..Recovery::plan(topic, partition, found, from) }),
+        ))
+    });
     plans.buffered(CONCURRENT_REQUESTS_MAX).try_concat().await
+}
+
+/// Whether a recovery of the metadata has lost a move. Such a partition keeps serving, and health
+/// lists only the first problems, so the broker must be asked about each partition.
+async fn metadata_lacks_moves(session: &Session, admin: &Admin) -> Result<bool, Failure> {
+    let report =
+        session.with_timeout("checking the cluster's health", admin.survey_health(false)).await?;
+    Ok(report.findings.iter().any(|it| it.kind == "partition_lost" && it.resource == "topic"))
 }
 
 /// Returns the partitions whose uploads fail, which a conflict with the object store may cause.
@@ -417,8 +437,7 @@ async fn blocked_uploads(admin: &Admin, topic: Option<&str>) -> BTreeSet<(String
     }
 }
 
-/// Returns the partitions that are unavailable, have a quarantined replica, or are `blocked` from
-/// uploading.
+/// Returns the partitions of `topic`. Those in `blocked` cannot upload.
 async fn candidates_in(
     session: &Session,
     admin: &Admin,
@@ -427,13 +446,11 @@ async fn candidates_in(
 ) -> Result<Vec<Candidate>, Failure> {
     let described =
         session.with_timeout(&format!("describing '{topic}'"), admin.get_topic(&topic)).await?;
-    let candidates = described.partitions.iter().filter_map(|it| {
-        // A leader that recovered metadata does not list responds only to some requests.
-        let is_assigned = it.leader.is_some_and(|leader| it.replicas.contains(&leader));
-        let (key, is_available) =
-            ((topic.clone(), it.partition), is_assigned && it.offsets().is_some());
-        let is_suspect = !is_available || !it.quarantined.is_empty() || blocked.contains(&key);
-        is_suspect.then_some(Candidate { topic: key.0, partition: key.1, is_available })
+    let candidates = described.partitions.iter().map(|it| {
+        let key = (topic.clone(), it.partition);
+        let may_conflict = !it.quarantined.is_empty() || blocked.contains(&key);
+        let is_available = it.leader.is_some() && it.offsets().is_some();
+        Candidate { topic: key.0, partition: key.1, is_available, may_conflict }
     });
     Ok(candidates.collect())
 }

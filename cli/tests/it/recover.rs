@@ -8,6 +8,7 @@ use highwater_testing::until;
 use serde_json::Value;
 
 use crate::cluster::produce;
+use crate::nodes::Nodes;
 use crate::{cli, stderr, stdout};
 
 #[test]
@@ -71,6 +72,26 @@ fn one_command_recovers_every_partition_and_health_waits_for_their_replicas() {
         assert_eq!(json(describe)["partitions"][1]["replicas"].as_array().map(Vec::len), Some(3));
     }
     runtime.block_on(cluster.stop());
+}
+
+#[test]
+fn recovery_of_the_metadata_leaves_the_queues_of_a_running_partition_alone() {
+    let nodes = Nodes::start_with(3, |_| {});
+    nodes.run_ok("topic create orders -p 1 -r 1");
+    nodes.run_ok("cluster move orders -p 0 --to 1");
+    nodes.run_ok("queue create finished --topic orders");
+    nodes.run_ok("queue create waiting --topic orders --from end");
+    nodes.run_ok("cluster health --wait");
+    nodes.produce("produce orders", "first\n");
+    assert_eq!(nodes.run_ok("consume --queue finished"), "first\n");
+
+    nodes.kill(&[1, 2]);
+    nodes.runtime.block_on(until("the metadata is recovered", || async {
+        nodes.run("cluster recover --metadata --from 1").status.success()
+    }));
+    nodes.produce("produce orders", "second\n");
+    assert_eq!(nodes.run_ok("consume --queue finished"), "second\n");
+    assert_eq!(nodes.run_ok("consume --queue waiting"), "first\nsecond\n");
 }
 
 /// Starts a cluster, and returns its data directories too.

@@ -685,7 +685,7 @@ fn unknown_topic(name: &str) -> MetadataOutcome {
     rejected("UNKNOWN_TOPIC", &format!("topic '{name}' does not exist"))
 }
 
-/// The state machine that the engine drives: applies commands and publishes each state.
+/// The state machine that the engine drives: applies commands and publishes each new state.
 pub(crate) struct MetadataMachine {
     state: Metadata,
     published: watch::Sender<Arc<Metadata>>,
@@ -696,8 +696,13 @@ impl MetadataMachine {
         Self { state: Metadata::default(), published }
     }
 
+    /// A repaired, replaced or recovered replica replays its log while the node keeps running. Those
+    /// states stay unpublished, or the node would delete the queues and events that they lack.
     fn publish(&self) {
-        self.published.send_replace(Arc::new(self.state.clone()));
+        let published_index = self.published.borrow().applied_index;
+        if self.state.applied_index >= published_index {
+            self.published.send_replace(Arc::new(self.state.clone()));
+        }
     }
 }
 
@@ -749,6 +754,27 @@ mod tests {
             feature_level: 1,
             auth_is_on: false,
         }
+    }
+
+    #[test]
+    fn replay_publishes_no_older_state_until_a_recovery_applies() {
+        let mut first = machine();
+        let checkpoint = first.image();
+        for (index, name) in [(6, "kept"), (7, "lost"), (8, "newest")] {
+            apply(&mut first, index, create(name, name, &[1]));
+        }
+        let published = first.published.subscribe();
+        let topics = || published.borrow().topics.values().count();
+
+        let mut reopened = MetadataMachine::new(first.published.clone());
+        reopened.restore(5, &checkpoint).unwrap();
+        assert_eq!(topics(), 3);
+        apply(&mut reopened, 6, create("kept", "kept", &[1]));
+        assert_eq!(topics(), 3);
+        let recover =
+            internal::RecoverMetadata { node_id: 1, id_floor: 1 << 32, highest_node_id: 7 };
+        apply(&mut reopened, 7, Command::RecoverMetadata(recover));
+        assert_eq!(topics(), 1);
     }
 
     pub(super) fn machine() -> MetadataMachine {

@@ -16,7 +16,8 @@ impl QueuePartition {
         let name = self.call(|queue| queue.definition().settings.dead_letter_topic.clone()).await?;
         // A mirror may copy the floor that follows the first letter before it asks again, so it must
         // already know where that letter will be.
-        let target = node.topic(&name, "").ok().and_then(|it| target_in(&it, partition, None));
+        let target =
+            node.shared_view().topics.get(&name).and_then(|it| target_in(it, partition, None));
         let unused = target.map(|(_, group)| {
             let end = node.replica(group).map_or(0, |replica| replica.high_watermark());
             RedrivenLetters { group, offsets: OffsetSet::from(0..end).encode(), closed_count: None }

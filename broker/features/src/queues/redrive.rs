@@ -101,7 +101,8 @@ impl QueuePartition {
     async fn attach_letters(&self, adopts: bool) -> Result<(), BrokerError> {
         let (deps, partition) = (self.leader.deps(), self.leader.partition);
         let name = self.call(|it| it.definition().settings.dead_letter_topic.clone()).await?;
-        let target = deps.node.topic(&name, "").ok().and_then(|it| target_in(&it, partition, None));
+        let target =
+            deps.node.shared_view().topics.get(&name).and_then(|it| target_in(it, partition, None));
         let Some((_, group)) = target else { return Ok(()) };
         let Some(log) = LetterLog::open(deps, group).await? else { return Ok(()) };
         let start = (!adopts).then_some(log.offsets.end);

@@ -56,8 +56,12 @@ impl MirrorService {
 
     /// Returns whether the cluster has mirrors.
     fn update_drivers(self: &Arc<Self>, stopped: &CancellationToken) -> bool {
+        // Before the view is read, because the node may catch up in between.
+        let is_caught_up = self.node.is_caught_up();
         let view = self.node.shared_view();
-        let is_leader = !view.mirrors.is_empty() && self.node.metadata_leader() == self.node.id();
+        let is_leader = !view.mirrors.is_empty()
+            && is_caught_up
+            && self.node.metadata_leader() == self.node.id();
         let mut drivers = self.drivers.lock();
         for (id, driver) in &*drivers {
             if !is_leader || view.mirrors.values().all(|it| it.id != *id) {

@@ -245,11 +245,12 @@ impl MirrorService {
 
     /// Returns a mirror's current state. A deleted one is stopped, and has no topics.
     fn current(&self, mirror: &MirrorView) -> LocalMirror {
-        self.find(&mirror.name).ok().filter(|it| it.mirror.id == mirror.id).unwrap_or_else(|| {
-            let deleted =
-                MirrorView { is_discovering: false, copies_schemas: false, ..mirror.clone() };
-            LocalMirror { mirror: Arc::new(deleted), topics: BTreeMap::new(), can_record: false }
-        })
+        let view = self.node.shared_view();
+        if let Some(found) = view.mirrors.get(&mirror.name).filter(|it| it.id == mirror.id) {
+            return LocalMirror::new(&view, found);
+        }
+        let deleted = MirrorView { is_discovering: false, copies_schemas: false, ..mirror.clone() };
+        LocalMirror { mirror: Arc::new(deleted), topics: BTreeMap::new(), can_record: false }
     }
 
     fn audit(&self, principal: &Principal, name: &str, verb: &str, topics: Option<&TopicPatterns>) {

@@ -28,6 +28,9 @@ const INTERNAL_LOSSES: [(&str, &str); 4] = [
     ),
 ];
 
+/// How a recovery of the metadata can delete events of intact partitions.
+const METADATA_LOSS: &str = "If this undoes a change to a topic's retention or cleanup policy, the earlier setting deletes events; to review the settings before that, first restart the nodes with topics.retention_check_ms=1d";
+
 /// The output of `cluster recover`.
 #[derive(Debug, Serialize)]
 struct CopiesView {
@@ -352,6 +355,9 @@ fn describe_loss(silent_nodes: &[u64], topics: &[&str]) -> String {
     }
     for (_, loss) in INTERNAL_LOSSES.iter().filter(|(topic, _)| topics.contains(topic)) {
         text += &format!(". {loss}");
+    }
+    if topics.is_empty() {
+        text += &format!(". {METADATA_LOSS}");
     }
     text
 }

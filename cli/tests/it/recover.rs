@@ -87,7 +87,8 @@ fn recovery_of_the_metadata_leaves_the_queues_of_a_running_partition_alone() {
 
     nodes.kill(&[1, 2]);
     nodes.runtime.block_on(until("the metadata is recovered", || async {
-        nodes.run("cluster recover --metadata --from 1").status.success()
+        let output = nodes.run("cluster recover --metadata --from 1");
+        output.status.success() && stderr(&output).contains("the earlier setting deletes events")
     }));
     nodes.produce("produce orders", "second\n");
     assert_eq!(nodes.run_ok("consume --queue finished"), "second\n");

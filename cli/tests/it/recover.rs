@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::mpsc;
+use std::time::Duration;
 
 use highwater_testing::until;
 use serde_json::Value;
@@ -93,6 +94,29 @@ fn recovery_of_the_metadata_leaves_the_queues_of_a_running_partition_alone() {
     nodes.produce("produce orders", "second\n");
     assert_eq!(nodes.run_ok("consume --queue finished"), "second\n");
     assert_eq!(nodes.run_ok("consume --queue waiting"), "first\nsecond\n");
+}
+
+#[test]
+fn retention_waits_for_a_majority_that_confirms_the_topics_settings() {
+    const CONFIRMATION_MS: u64 = 1_000;
+    let nodes = Nodes::start_with(3, |config| {
+        config.auth_metadata_age_ms_max = CONFIRMATION_MS;
+        config.topics.retention_check_ms = 10;
+    });
+    nodes.run_ok("topic create orders -p 1 -r 1 -c retention.bytes=0");
+    nodes.run_ok("cluster move orders -p 0 --to 1");
+    nodes.run_ok("cluster health --wait");
+
+    nodes.kill(&[1, 2]);
+    std::thread::sleep(Duration::from_millis(CONFIRMATION_MS));
+    nodes.produce("produce orders", "kept\n");
+    // Leaves time for many checks.
+    std::thread::sleep(Duration::from_millis(CONFIRMATION_MS));
+    assert_eq!(nodes.run_ok("consume orders"), "kept\n");
+    nodes.restart(&[1], || ());
+    nodes.runtime.block_on(until("retention resumes", || async {
+        nodes.run_ok("consume orders").is_empty()
+    }));
 }
 
 /// Starts a cluster, and returns its data directories too.

@@ -202,6 +202,8 @@ impl Node {
             deps,
         };
         let node = Node { inner: Arc::new(inner), authorization: None };
+        // Topic settings may have changed while the node was down.
+        node.engine().set_retention_deadline(Duration::ZERO);
         if is_member {
             node.seed_address_book();
             node.open_metadata_or_repair().map_err(failed)?;

@@ -59,6 +59,8 @@ pub(super) struct LocalReplicas {
     replaced_at: Mutex<LiteMap<GroupId, Duration>>,
     /// The metadata index up to which the data of deleted topics has been removed from disk.
     clean_index: AtomicU64,
+    /// The metadata index whose topic settings were last sent to the replicas.
+    pub(super) configured_index: watch::Sender<u64>,
 }
 
 /// The exclusive right to open, create, repair or replace a group's directory.
@@ -88,6 +90,7 @@ impl LocalReplicas {
             surveys: Mutex::default(),
             replaced_at: Mutex::default(),
             clean_index: AtomicU64::new(0),
+            configured_index: watch::Sender::new(0),
         }
     }
 

@@ -97,7 +97,10 @@ impl Node {
         let open = move || node.open_assigned_replicas(&to_open, &now, before.as_deref());
         // Opening files blocks.
         match self.inner.deps.tasks.run_blocking(open).await {
-            Ok(is_complete) => last.complete_at = is_complete.then_some(taken_out),
+            Ok(is_complete) => {
+                last.complete_at = is_complete.then_some(taken_out);
+                self.inner.replicas.configured_index.send_replace(metadata.applied_index);
+            }
             Err(_) => {
                 tracing::error!("reconciling replicas failed; please report this bug");
                 last.metadata = None;

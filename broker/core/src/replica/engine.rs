@@ -496,6 +496,14 @@ impl Engine {
         }
     }
 
+    /// Sets the monotonic time from which retention deletes nothing. Each worker first applies the
+    /// settings that [`Self::configure`] was given before.
+    pub(crate) fn set_retention_deadline(&self, deadline: Duration) {
+        for worker in &self.inner.workers {
+            worker.inbox.push(Input::RetentionDeadline(deadline));
+        }
+    }
+
     /// Sets the longest that retention waits for an open transaction.
     #[doc(hidden)]
     pub fn set_transaction_wait_ms(&self, wait_ms: u32) {
@@ -729,6 +737,7 @@ pub(super) fn new_worker(
         dirty: Vec::new(),
         groups_with_progress: Vec::new(),
         retention_due: Vec::new(),
+        retention_deadline: Duration::MAX,
         awake: BTreeSet::new(),
         asleep_reported: 0,
         wake_timers: BTreeMap::new(),

@@ -153,6 +153,14 @@ impl Host for NodeHost {
         Arc::clone(&self.policies.borrow())
     }
 
+    fn is_policy_confirmed(&self) -> bool {
+        let (node, policy) = (&self.shared.node, self.policy());
+        // In this order, so that the view covers the confirmation.
+        let (is_confirmed, view) = (node.is_metadata_confirmed(), node.shared_view());
+        let topic = view.topics.get(&policy.topic).filter(|_| is_confirmed);
+        topic.is_some_and(|topic| Policy::new(topic, &view) == *policy)
+    }
+
     fn confirmed_mode(&self) -> BoxFuture<'_, Result<Mode, TieringError>> {
         Box::pin(async move {
             let node = &self.shared.node;

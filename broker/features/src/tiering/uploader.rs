@@ -49,6 +49,8 @@ pub(super) trait Host: Send + Sync {
     /// Returns the Unix time in milliseconds, unless the nodes' clocks disagree.
     fn trusted_time_ms(&self) -> Option<i64>;
     fn policy(&self) -> Arc<Policy>;
+    /// Whether [`Self::policy`] is from recently confirmed metadata.
+    fn is_policy_confirmed(&self) -> bool;
     /// Returns the topic's mode from metadata that has every earlier change.
     fn confirmed_mode(&self) -> BoxFuture<'_, Result<Mode, TieringError>>;
     /// Fails unless this node's URL is the cluster's.
@@ -338,7 +340,9 @@ impl Uploader {
         let (policy, pointer) = (self.host.policy(), summary.pointer);
         let later_bytes = inputs.local.iter().map(|segment| segment.bytes).sum();
         let log_start = summary.all.expired_to(policy.total, later_bytes, &inputs.demands);
-        self.trim(log_start).await?;
+        if self.host.is_policy_confirmed() {
+            self.trim(log_start).await?;
+        }
         // Queues can read from the store, so they hold nothing on the disk.
         let Demands { high_watermark, now_ms, .. } = inputs.demands;
         let demands = Demands { high_watermark, now_ms, ..Demands::default() };

@@ -126,7 +126,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "auth.metadata_age_ms_max",
-        "How long a node that is cut off from the metadata majority keeps serving clients.",
+        "How long a node that is cut off from the metadata majority keeps serving clients, and applying retention.",
     ),
     ("auth.socket", "The path of the admin socket. `auto` is `admin.sock` in the data directory."),
     (

@@ -49,7 +49,21 @@ impl Node {
         self.engine().set_transaction_wait_ms(wait_ms);
     }
 
-    /// Responds to the compactor's requests from confirmed metadata, until the node stops.
+    /// Lets retention delete events for as long as the replicas' settings are confirmed.
+    async fn renew_retention(&self) {
+        let confirmation = &self.inner.confirmation;
+        let mut configured = self.inner.replicas.configured_index.subscribe();
+        loop {
+            confirmation.renewed.notified().await;
+            // In this order, so that the index covers the confirmation.
+            let (deadline, index) = (confirmation.expires_at(), self.metadata().applied_index);
+            if configured.wait_for(|configured| *configured >= index).await.is_ok() {
+                self.engine().set_retention_deadline(deadline);
+            }
+        }
+    }
+
+    /// Keeps retention and compaction to confirmed settings, until the node stops.
     pub(crate) async fn settings_loop(self, mut requests: mpsc::Receiver<SettingsRequest>) {
         let work = async {
             while let Some(SettingsRequest { group, response }) = requests.recv().await {
@@ -69,6 +83,7 @@ impl Node {
         };
         tokio::select! {
             () = work => {}
+            () = self.renew_retention() => {}
             () = self.inner.cancel.cancelled() => {}
         }
     }

@@ -1,4 +1,5 @@
-//! Bounds the staleness of the metadata that a node uses to authenticate and authorize (ADR 29).
+//! Bounds the staleness of the metadata that a node uses to authenticate and authorize (ADR 29),
+//! and to delete events by retention (ADR 32).
 //!
 //! A node *confirms* its metadata with a read-index request: the metadata leader proves its
 //! leadership and returns its applied index, and the node catches up to that index. The validity
@@ -34,6 +35,12 @@ impl Node {
         }
     }
 
+    /// Whether the latest confirmation is still valid.
+    #[doc(hidden)]
+    pub fn is_metadata_confirmed(&self) -> bool {
+        self.inner.deps.clock.monotonic() < self.inner.confirmation.expires_at()
+    }
+
     /// Returns the reason why [`Self::check_confirmed`] fails, if it does.
     pub(crate) fn unconfirmed_reason(&self) -> Option<String> {
         let confirmation = &self.inner.confirmation;
@@ -41,8 +48,7 @@ impl Node {
         if self.was_replaced() {
             return Some("the node was replaced while it was away, and is rejoining".to_owned());
         }
-        let expires_at = confirmation.expires_at();
-        if self.inner.deps.clock.monotonic() < expires_at || !self.may_enforce_access() {
+        if self.is_metadata_confirmed() || !self.may_enforce_access() {
             return None;
         }
         if !self.inner.membership.is_member() {
@@ -56,7 +62,7 @@ impl Node {
                     .to_owned(),
             );
         }
-        let period = match expires_at.is_zero() {
+        let period = match confirmation.expires_at().is_zero() {
             true => "since it started".to_owned(),
             false => format!("for {:?} (auth.metadata_age_ms_max)", confirmation.policy.age_max),
         };

@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::sync::Notify;
+
 /// Settings that determine when a node with stale metadata must stop serving clients.
 #[derive(Clone, Copy, Debug)]
 pub struct ConfirmationPolicy {
@@ -30,6 +32,8 @@ pub(crate) struct Confirmation {
     pub(crate) may_have_been_alone: bool,
     /// Expiry time on the monotonic clock; 0 until the first confirmation after startup.
     expires_at_ms: AtomicU64,
+    /// Notified after each confirmation.
+    pub(crate) renewed: Notify,
     /// Whether a peer's newer metadata has lacked this node since then.
     pub(crate) was_replaced: AtomicBool,
 }
@@ -37,7 +41,7 @@ pub(crate) struct Confirmation {
 impl Confirmation {
     pub(crate) fn new(policy: ConfirmationPolicy, may_have_been_alone: bool) -> Self {
         let (expires_at_ms, was_replaced) = (AtomicU64::new(0), AtomicBool::new(false));
-        Self { policy, may_have_been_alone, expires_at_ms, was_replaced }
+        Self { policy, may_have_been_alone, expires_at_ms, renewed: Notify::new(), was_replaced }
     }
 
     pub(crate) fn expires_at(&self) -> Duration {
@@ -50,5 +54,6 @@ impl Confirmation {
         let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         self.expires_at_ms.fetch_max(until_ms, Ordering::AcqRel);
         self.was_replaced.store(false, Ordering::Release);
+        self.renewed.notify_one();
     }
 }

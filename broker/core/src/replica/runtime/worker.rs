@@ -86,6 +86,8 @@ pub struct Worker {
     /// Groups due for a retention check: periodically all of them, and size-limited ones when they
     /// start a new segment.
     pub(crate) retention_due: Vec<u64>,
+    /// From this time on, the replicas' settings may be too old to delete events by.
+    pub(crate) retention_deadline: Duration,
     /// The groups that tick.
     pub(crate) awake: BTreeSet<u64>,
     /// This worker's share of the node's gauge of sleeping replicas.
@@ -341,6 +343,9 @@ impl Worker {
             if replica.lacks_mirror_stop() {
                 let token = self.pending.unused_token();
                 replica.proposals.push(Proposal { token, body: ProposalBody::MirrorStop });
+            }
+            if self.now >= self.retention_deadline {
+                continue;
             }
             let trim = replica.acknowledged_trim.check(&mut replica.core, wait_ms, now, trim_delay);
             if let Some(offset) = proposal.max(trim) {

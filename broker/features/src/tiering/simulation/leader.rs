@@ -45,6 +45,10 @@ impl Host for SimulatedHost {
         Arc::clone(&self.policy.lock())
     }
 
+    fn is_policy_confirmed(&self) -> bool {
+        true
+    }
+
     fn confirmed_mode(&self) -> BoxFuture<'_, Result<Mode, TieringError>> {
         Box::pin(ready(Ok(self.committed.lock().mode)))
     }

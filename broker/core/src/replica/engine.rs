@@ -3,10 +3,11 @@
 //! The engine owns the workers, the syncers and the hard-state journal. It knows neither topic
 //! names nor node addresses.
 
-use std::collections::{BTreeMap, BTreeSet};
+pub(super) mod workers;
+
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use highwater_wire::internal::PeerBatch;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use self::workers::{WorkerDeps, WorkerThread, start_worker};
 use super::cleanup::compaction_policy::{SettingsRequest, SettingsSource};
 use super::cleanup::compactor::{self, CompactorConfig};
 use super::cleanup::deletion::TRANSACTION_WAIT_MS_DEFAULT;
@@ -31,17 +33,11 @@ use super::files::scrubber;
 use super::handle::PartitionHandle;
 use super::remote_reads::Downloader;
 use super::runtime::background::BackgroundThread;
-use super::runtime::delayed_commits::DelayedCommits;
 use super::runtime::file_tasks::{self, FileTasks, SharedJournal};
-use super::runtime::id_map::IdMap;
-use super::runtime::inbox::Inbox;
 use super::runtime::input::{Input, Queue};
-use super::runtime::peer_heartbeats::{Liveness, PeerHeartbeats};
-use super::runtime::pending_requests::PendingRequests;
+use super::runtime::peer_heartbeats::PeerHeartbeats;
 use super::runtime::sharded_map::ShardedMap;
 use super::runtime::sync_pacer::SyncUrgency;
-use super::runtime::syncer::Syncer;
-use super::runtime::worker::{Output, Worker};
 use super::runtime::worker_replica::Replica;
 use crate::budget::Decompressor;
 use crate::env::{self, Clock};
@@ -110,27 +106,6 @@ pub struct EngineConfig {
 
 fn disk_monitor(EngineConfig { disk, dir, reserve, clock, .. }: &EngineConfig) -> DiskMonitor {
     DiskMonitor::new(Arc::clone(disk), dir.clone(), Arc::clone(reserve), Arc::clone(clock))
-}
-
-/// What all workers of a node share.
-pub(super) struct WorkerDeps {
-    pub(super) journal: Arc<SharedJournal>,
-    pub(super) heartbeats: Arc<PeerHeartbeats>,
-    pub(super) cluster_clock: Arc<ClusterClock>,
-    pub(super) file_tasks: FileTasks,
-    /// A permit for each runtime thread that may wait for the disk.
-    pub(super) inline_syncs: Arc<Semaphore>,
-    pub(super) queued_message_bytes: Arc<AtomicUsize>,
-}
-
-struct WorkerThread {
-    inbox: Arc<Inbox>,
-    /// The worker's tick count.
-    ticks: Arc<AtomicU64>,
-    /// The number of quarantines on this worker so far.
-    quarantines: Arc<AtomicU64>,
-    syncer: Arc<Syncer>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 pub(super) struct Inner {
@@ -696,89 +671,6 @@ impl Engine {
     pub(crate) fn group_dir(&self, group: u64) -> PathBuf {
         self.groups_dir().join(group.to_string())
     }
-}
-
-/// Creates a worker and its syncer, without starting their threads.
-pub(super) fn new_worker(
-    config: &EngineConfig,
-    deps: &WorkerDeps,
-    number: usize,
-    inbox: Arc<dyn Queue>,
-) -> Worker {
-    let WorkerDeps { journal, heartbeats, cluster_clock, file_tasks, inline_syncs, .. } = deps;
-    let now = config.clock.monotonic();
-    Worker {
-        inbox,
-        syncer: Arc::new(Syncer::new(
-            Arc::clone(journal),
-            Arc::clone(&config.clock),
-            Arc::clone(&config.metrics),
-            file_tasks.clone(),
-            Arc::clone(inline_syncs),
-            Arc::clone(&config.fatal),
-        )),
-        file_tasks: file_tasks.clone(),
-        journal: Arc::clone(journal),
-        outbox: Arc::clone(&config.outbox),
-        clock: Arc::clone(&config.clock),
-        cluster_clock: Arc::clone(cluster_clock),
-        metrics: Arc::clone(&config.metrics),
-        pulls: config.pulls.clone(),
-        tick: config.tick,
-        retention_check: config.retention_check,
-        reserve_requests: 0,
-        disk: disk_monitor(config),
-        reserve: Arc::clone(&config.reserve),
-        fatal: Arc::clone(&config.fatal),
-        leader_changed: Arc::clone(&config.leader_changed),
-        is_first: number == 0,
-        replicas: IdMap::default(),
-        pending: PendingRequests::default(),
-        dirty: Vec::new(),
-        groups_with_progress: Vec::new(),
-        retention_due: Vec::new(),
-        retention_deadline: Duration::MAX,
-        awake: BTreeSet::new(),
-        asleep_reported: 0,
-        wake_timers: BTreeMap::new(),
-        heartbeats: Arc::clone(heartbeats),
-        liveness: Liveness::default(),
-        election_ticks: config.election_ticks,
-        feature_level: 1,
-        ticks: 0,
-        shared_ticks: Arc::default(),
-        quarantines: Arc::default(),
-        delayed_commits: DelayedCommits::default(),
-        next_tick: now + config.tick,
-        next_retention: now + config.retention_check,
-        inputs: Vec::new(),
-        output: Output::default(),
-        now,
-    }
-}
-
-fn start_worker(
-    config: &EngineConfig,
-    deps: &WorkerDeps,
-    number: usize,
-) -> Result<WorkerThread, StorageError> {
-    let inbox =
-        Arc::new(Inbox::new(Arc::clone(&config.clock), Arc::clone(&deps.queued_message_bytes)));
-    let worker = new_worker(config, deps, number, inbox.clone());
-    let syncer = Arc::clone(&worker.syncer);
-    let (ticks, quarantines) = (Arc::clone(&worker.shared_ticks), Arc::clone(&worker.quarantines));
-    inbox.attach(worker);
-    let threads = vec![
-        start_thread(config, format!("raft-{number}"), {
-            let inbox = Arc::clone(&inbox);
-            move || inbox.run()
-        })?,
-        start_thread(config, format!("sync-{number}"), {
-            let (syncer, inbox) = (Arc::clone(&syncer), Arc::clone(&inbox));
-            move || syncer.run(&*inbox)
-        })?,
-    ];
-    Ok(WorkerThread { inbox, ticks, quarantines, syncer, threads: Mutex::new(threads) })
 }
 
 /// Starts a thread whose panic stops the node.

@@ -28,9 +28,8 @@ use crate::error::BrokerError;
 use crate::locks::{Rank, RankedLock};
 use crate::metrics::Metrics;
 use crate::replica::core::{Core, CoreResponse};
-use crate::replica::engine::{
-    EngineConfig, PeerSender, SegmentTransfer, WorkerDeps, new_worker, worker_of,
-};
+use crate::replica::engine::workers::{WorkerDeps, new_worker};
+use crate::replica::engine::{EngineConfig, PeerSender, SegmentTransfer, worker_of};
 use crate::replica::members::Members;
 use crate::replica::runtime::file_tasks::{self, FileTask, FileTasks};
 use crate::replica::runtime::inbox::Inbox;

@@ -533,7 +533,7 @@ fn a_restored_node_deletes_no_newer_upload_and_can_continue_from_it() {
 }
 
 #[test]
-fn damaged_metadata_of_a_single_node_can_be_recovered_only_through_the_admin_socket() {
+fn with_authorization_on_only_the_admin_socket_recovers_damaged_metadata() {
     // A cluster that has shrunk still has the addresses of its founders.
     for founders in [1, 2] {
         let nodes = Nodes::start(founders);
@@ -546,6 +546,8 @@ fn damaged_metadata_of_a_single_node_can_be_recovered_only_through_the_admin_soc
         };
         assert!(local(&["user", "add", "ada", "--may", "admin cluster"]).status.success());
         assert!(local(&["auth", "on"]).status.success());
+        let marker = nodes.data_dirs[0].join("authorization-on");
+        nodes.runtime.block_on(until("the marker exists", || async { marker.exists() }));
         // A start empties the append journal, which would otherwise repair the segment.
         nodes.kill(&[0]);
         nodes.restart(&[0], || ());
@@ -568,5 +570,7 @@ fn damaged_metadata_of_a_single_node_can_be_recovered_only_through_the_admin_soc
             assert!(recovered.status.success(), "{recovered:?}");
             assert!(!health.contains("- ok "), "{health}");
         });
+        // The recovery has lost the change that turned authorization on.
+        nodes.runtime.block_on(until("the marker is removed", || async { !marker.exists() }));
     }
 }

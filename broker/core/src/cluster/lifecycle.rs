@@ -21,9 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::local_replicas::LocalReplicas;
 use super::membership::Membership;
 use super::membership::bootstrap::{self, BootstrapOutcome, Bootstrapper};
-use super::membership::identity::{
-    FOREIGN_IDENTITY_REMEDY, IdentityError, metadata_state, open_identity,
-};
+use super::membership::identity::{FOREIGN_IDENTITY_REMEDY, IdentityError, open_identity};
 use super::membership::joined::JoinRecord;
 use super::membership::rollback_timer::{FINALIZE_AFTER_MS, RollbackTimer};
 use super::membership::run_keeper::RunKeeper;
@@ -42,6 +40,7 @@ use super::readiness::Readiness;
 use super::recovery::claims::RecoveryClaims;
 use super::recovery::fences::Fences;
 use super::saved_message::SavedMessage;
+use super::view::authorization_marker;
 use super::view::confirmation_state::{Confirmation, ConfirmationPolicy};
 use super::view::metadata_client::MetadataClient;
 use super::view::shared_view::SharedView;
@@ -148,9 +147,8 @@ impl Node {
             resolved: Mutex::default(),
         };
         let is_member = !identity.cluster_id.is_empty();
-        // The metadata cannot tell, because it may be damaged and is not replayed yet.
-        let members = metadata_state(&deps.disk, &data_dir).map_err(failed)?.map(|it| it.nodes);
-        let may_have_been_alone = is_member && members.is_none_or(|nodes| nodes.len() == 1);
+        let had_authorization =
+            authorization_marker::exists(&*deps.disk, &data_dir).map_err(failed)?;
         let fences = Fences::open(Arc::clone(&deps.disk), &data_dir, is_member).map_err(failed)?;
         let rollback_timer =
             RollbackTimer::open(&config, &deps, identity.boot_counter, finalize_after_ms)
@@ -174,7 +172,7 @@ impl Node {
             membership: Membership::new(directory, identity, bootstrapper, joined),
             runs,
             metadata: MetadataClient::default(),
-            confirmation: Confirmation::new(confirmation, may_have_been_alone),
+            confirmation: Confirmation::new(confirmation, had_authorization),
             replicas: LocalReplicas::new(engine, Arc::clone(&deps.clock)),
             peers: Peers::new(Arc::clone(&deps.clock)),
             statuses: Default::default(),
@@ -224,6 +222,7 @@ impl Node {
         tasks.spawn(self.clone().ping_loop());
         tasks.spawn(self.clone().join_loop(is_restart));
         tasks.spawn(self.clone().confirmation_loop());
+        tasks.spawn(self.clone().authorization_marker_loop());
         tasks.spawn(self.clone().fence_loop());
         tasks.spawn(self.clone().search_loop());
         tasks.spawn(self.clone().foreign_cluster_loop());

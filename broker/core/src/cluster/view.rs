@@ -1,5 +1,6 @@
 //! Immutable views of the cluster, which `metadata` and `shared_view` build.
 
+pub(super) mod authorization_marker;
 pub(super) mod confirmation;
 pub(super) mod confirmation_state;
 pub(super) mod copied_view;

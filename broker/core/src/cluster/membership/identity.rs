@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_storage::{Disk, Identity, StorageError, StoredHardStates};
-use highwater_wire::internal::{Founding, ReplicaState};
+use highwater_wire::internal::Founding;
 
 use super::bootstrap;
 use super::joined::JoinRecord;
@@ -81,19 +81,12 @@ pub(crate) fn open_identity(
     Ok(identity)
 }
 
-/// Reads the `replica` file of the metadata group, unless it is missing or corrupt.
-pub(crate) fn metadata_state(
-    disk: &Arc<dyn Disk>,
-    data_dir: &Path,
-) -> Result<Option<ReplicaState>, StorageError> {
-    intact_state(disk, &data_dir.join("groups").join(METADATA_GROUP.to_string()))
-}
-
 /// Returns the identity of a member that has lost the file, from its record of joining or
 /// bootstrapping the cluster.
 fn rebuild_identity(deps: &NodeDeps, dir: &Path) -> Result<Option<Identity>, StorageError> {
     let disk = &deps.disk;
-    let metadata = metadata_state(disk, dir)?.unwrap_or_default();
+    let metadata_dir = dir.join("groups").join(METADATA_GROUP.to_string());
+    let metadata = intact_state(disk, &metadata_dir)?.unwrap_or_default();
     let Some(&node_id) = metadata.nodes.get(&metadata.replica_id) else { return Ok(None) };
     // The journal's runs continue the counter, but a node without peers stores none.
     let now_s = (deps.clock.wall_ms() / 1_000).unsigned_abs();

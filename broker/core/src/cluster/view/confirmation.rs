@@ -89,7 +89,7 @@ impl Node {
         } else if confirmation.expires_at().is_zero() {
             // Not confirmed since startup: authorization may have been enabled while the node was
             // down, in the part of the log that it has not replayed yet, or before it joins.
-            confirmation.may_have_been_alone || has_internal_tls
+            confirmation.had_authorization || view.nodes.len() == 1 || has_internal_tls
         } else {
             has_internal_tls && view.access.acls.has_administrator()
         }

@@ -28,8 +28,8 @@ impl Default for ConfirmationPolicy {
 /// A node's latest confirmation.
 pub(crate) struct Confirmation {
     pub(crate) policy: ConfirmationPolicy,
-    /// Whether the node may have been its cluster's only one when it stopped.
-    pub(crate) may_have_been_alone: bool,
+    /// Whether authorization was on when the node stopped.
+    pub(crate) had_authorization: bool,
     /// Expiry time on the monotonic clock; 0 until the first confirmation after startup.
     expires_at_ms: AtomicU64,
     /// Notified after each confirmation.
@@ -39,9 +39,9 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
-    pub(crate) fn new(policy: ConfirmationPolicy, may_have_been_alone: bool) -> Self {
+    pub(crate) fn new(policy: ConfirmationPolicy, had_authorization: bool) -> Self {
         let (expires_at_ms, was_replaced) = (AtomicU64::new(0), AtomicBool::new(false));
-        Self { policy, may_have_been_alone, expires_at_ms, renewed: Notify::new(), was_replaced }
+        Self { policy, had_authorization, expires_at_ms, renewed: Notify::new(), was_replaced }
     }
 
     pub(crate) fn expires_at(&self) -> Duration {

@@ -546,8 +546,8 @@ fn with_authorization_on_only_the_admin_socket_recovers_damaged_metadata() {
         };
         assert!(local(&["user", "add", "ada", "--may", "admin cluster"]).status.success());
         assert!(local(&["auth", "on"]).status.success());
-        let marker = nodes.data_dirs[0].join("authorization-on");
-        nodes.runtime.block_on(until("the marker exists", || async { marker.exists() }));
+        let is_marked = || nodes.data_dirs[0].join("authorization-on").try_exists().unwrap();
+        nodes.runtime.block_on(until("the marker exists", || async { is_marked() }));
         // A start empties the append journal, which would otherwise repair the segment.
         nodes.kill(&[0]);
         nodes.restart(&[0], || ());
@@ -571,6 +571,6 @@ fn with_authorization_on_only_the_admin_socket_recovers_damaged_metadata() {
             assert!(!health.contains("- ok "), "{health}");
         });
         // The recovery has lost the change that turned authorization on.
-        nodes.runtime.block_on(until("the marker is removed", || async { !marker.exists() }));
+        nodes.runtime.block_on(until("the marker is removed", || async { !is_marked() }));
     }
 }

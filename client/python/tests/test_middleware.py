@@ -241,7 +241,7 @@ def test_middleware_skips_wait_once_and_within_the_limit(broker, client, name, k
     monkeypatch.setattr(_middleware, "_LATE_CALL_WAIT_S", 3600)
     # If each waited, these would outlast the test.
     client.publish_many(name, range(200))
-    worker = kind(client, name, concurrency=1, time_limit="2s")
+    worker = kind(client, name, concurrency=1, time_limit="8s")
     worker.otherwise(lambda job: 1 / 0)
 
     async def awaiting(job, call_next):

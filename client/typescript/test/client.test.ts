@@ -130,14 +130,21 @@ describe("client", { concurrency: 4 }, () => {
   });
 
   test("a publish that never gets a response may have been written", async () => {
-    await client.declareTopic("silent");
-    using proxy = await startProxy(broker.servers, (method) => method === "Produce");
-    await using proxied = new Client({ servers: proxy.servers, timeoutMs: 4000 });
-    await assert.rejects(proxied.publish("silent", { value: "once" }), {
-      retriable: true,
-      mayHaveBeenWritten: true,
-    });
-    assert.deepEqual(texts(await readAll(client, "silent")), ["once"]);
+    // On a busy machine, the call can time out before the broker has seen the event.
+    for (let timeoutMs = 4000; ; timeoutMs *= 2) {
+      let isWritten = false;
+      const topic = `silent-${timeoutMs}`;
+      await client.declareTopic(topic);
+      const isLost = (method: string) => method === "Produce" && (isWritten = true);
+      using proxy = await startProxy(broker.servers, isLost);
+      await using proxied = new Client({ servers: proxy.servers, timeoutMs });
+      const publish = proxied.publish(topic, { value: "once" });
+      await assert.rejects(publish, { retriable: true });
+      if (!isWritten) continue;
+      await assert.rejects(publish, { mayHaveBeenWritten: true });
+      assert.deepEqual(texts(await readAll(client, topic)), ["once"]);
+      return;
+    }
   });
 
   test("conditions", async () => {

@@ -484,6 +484,8 @@ describe("worker", { concurrency: 6 }, () => {
       () => job,
     );
     assert(job?.signal.aborted);
+    // A lock that expires before the next worker has read it would count too.
+    await cli(broker.servers, ["queue", "alter", "endless", "--lock", "1m"]);
     assert.equal((await take("endless", 1))[0]?.deliveryCount, job.deliveryCount + 1);
   });
 

@@ -26,7 +26,7 @@ def check(scenario: Scenario, history: History) -> None:
         is_accounted_for = bool(reasons) or history.has_succeeded(number)
         _require(is_accounted_for, number, "was acknowledged without a successful handler")
         try:
-            _check_script(scenario, number, attempts, reasons)
+            _check_script(scenario, history, number)
         except Disturbance as disturbance:
             disturbances.append(disturbance)
             continue
@@ -59,10 +59,9 @@ def _check_start(
     _require(running < scenario.concurrency, number, "exceeded the concurrency")
 
 
-def _check_script(
-    scenario: Scenario, number: int, attempts: list[Attempt], reasons: list[str]
-) -> None:
+def _check_script(scenario: Scenario, history: History, number: int) -> None:
     """Checks that each delivery, and the job's end, follow from the attempts before."""
+    attempts, reasons = history.attempts_of(number), history.reasons_of(number)
     failures = 0
     for attempt in attempts:
         if attempt.is_aborted and not _outlasts_its_job(attempt):
@@ -82,7 +81,10 @@ def _check_script(
         if not _follows(attempt, previous):
             problem = Disturbance if attempt.delivery_count > previous.delivery_count else Violation
             raise problem(f"job {number} ran twice at once, and no lost lock was reported")
-    _require(failures <= scenario.max_deliveries, number, "exceeded max_deliveries")
+    if attempts[-1].delivery_count > scenario.max_deliveries:
+        # The broker takes a late failure for a crash, which earns extra deliveries.
+        problem = Disturbance if history.has_late_outcome else Violation
+        raise problem(f"job {number} exceeded max_deliveries")
     is_dead = is_exhausted or attempts[-1].outcome == "rejected"
     _require(bool(reasons) == is_dead, number, f"has the wrong dead letters: {reasons}")
 

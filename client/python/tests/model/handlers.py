@@ -25,10 +25,13 @@ class AbortLog(logging.Filter):
     def __init__(self) -> None:
         super().__init__()
         self.jobs = WeakSet[hw.Job]()
+        # The line names no job, so this counts for all runs.
+        self.late_outcomes = 0
 
     def filter(self, record: logging.LogRecord) -> bool:
         if any(it in record.getMessage() for it in ("lost the lock", "its time limit")):
             self.jobs.update(it for it in record.args or () if isinstance(it, hw.Job))
+        self.late_outcomes += "jobs may be delivered again" in record.getMessage()
         return False
 
 
@@ -37,6 +40,7 @@ class Handlers:
         self._scenario, self._lock_s, self._history, self._log = scenario, lock_s, history, log
         self._began_at, self._mutex = time.monotonic(), threading.Lock()
         self._jobs: list[tuple[Attempt, hw.Job]] = []
+        self._earlier_late_outcomes = log.late_outcomes
         self.are_hangs_released = self.has_run_ended = False
 
     def in_thread(self, worker: int, task: Task, job: hw.Job) -> None:
@@ -51,6 +55,7 @@ class Handlers:
                     await asyncio.sleep(seconds)
 
     def read_log(self) -> None:
+        self._history.has_late_outcome = self._log.late_outcomes > self._earlier_late_outcomes
         for attempt, job in self._jobs:
             attempt.is_aborted |= job in self._log.jobs
 

@@ -43,6 +43,8 @@ class History:
     attempts: list[Attempt] = field(default_factory=list)
     # Each letter's task number and reason.
     dead_letters: list[tuple[int, str]] = field(default_factory=list)
+    # Whether a worker has reported that its lock expired before the broker had the outcome.
+    has_late_outcome: bool = False
 
     def attempts_of(self, number: int) -> list[Attempt]:
         return [it for it in self.attempts if it.task.number == number]

@@ -90,7 +90,11 @@ function checkScript(scenario: Scenario, history: History, number: number) {
       throw new Problem(`job ${number} ran twice at once, and no lost lock was reported`);
     }
   }
-  ensure(!isExhausted || exhausting[0] === last, number, "exceeded maxDeliveries");
+  if (isExhausted && exhausting[0] !== last) {
+    // The broker takes a late failure for a crash, which earns extra deliveries.
+    const Problem = history.hasLateOutcome ? Disturbance : Violation;
+    throw new Problem(`job ${number} exceeded maxDeliveries`);
+  }
   const isDead = isExhausted || hasExpired || last?.outcome === "rejected";
   ensure((reason !== undefined) === isDead, number, `has the wrong dead letter: ${reason}`);
 }

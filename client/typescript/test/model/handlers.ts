@@ -50,9 +50,11 @@ export class Handlers {
   }
 
   onError(error: unknown, job?: Job): void {
+    if (!(error instanceof HighwaterError)) return;
     const attempt = this.#attempts.get(job);
-    if (attempt && error instanceof HighwaterError)
+    if (attempt)
       attempt.isAborted ||= error.reason === "LOCK_LOST" || error.reason === "TIME_LIMIT";
+    this.history.hasLateOutcome ||= error.reason === "STALE_RECEIPT";
   }
 
   async #perform({ step, task }: Attempt, job: Job): Promise<void> {

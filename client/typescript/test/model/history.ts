@@ -30,6 +30,8 @@ export class History {
   /** In the order of their starts. */
   readonly attempts: Attempt[] = [];
   deadLetters: { number: number; reason: string }[] = [];
+  /** Whether a worker has reported that its lock expired before the broker had the outcome. */
+  hasLateOutcome = false;
 
   attemptsOf(number: number): Attempt[] {
     return this.attempts.filter((it) => it.task.number === number);

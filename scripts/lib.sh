@@ -240,8 +240,9 @@ stop_node() {
 }
 
 wait_healthy() {
-    "${client[@]}" "$bin/broker-cli" --server "$(servers)" --timeout "${1:-60s}" cluster health --wait >/dev/null ||
-        die "the cluster did not become healthy"
+    local report
+    report=$("${client[@]}" "$bin/broker-cli" --server "$(servers)" --timeout "${1:-60s}" cluster health --wait) ||
+        die "the cluster did not become healthy: $report"
 }
 
 # Waits until the consumer groups named after $1, the brokers, have nothing left to read: what follows from the last events is done.

@@ -154,6 +154,13 @@ grow() {
     [ -z "$has_racks" ] || await_balance
 }
 
+# Fails while another node is unfit, for example after the kills of earlier steps.
+try_removal() {
+    try_admin cluster remove-node "$1" --wait && return
+    [[ $output == *'retry once the other nodes are fit'* ]] || die "round $round: node $1 was not removed: $output"
+    return 1
+}
+
 shrink() {
     local node remaining
     if [ "$count" -le "${#founders[@]}" ]; then grow; come_back; fi
@@ -163,7 +170,7 @@ shrink() {
     say "  node $node is removed"
     mapfile -t remaining < <(others "$node")
     set_nodes "${remaining[@]}"
-    admin cluster remove-node "$node" --wait
+    eventually "node $node can be removed" try_removal "$node"
     stop_node "$node" KILL
     erase_disk "$node"
 }

@@ -231,11 +231,15 @@ pub(in crate::cluster) fn check_enough_nodes_remain(
         if replicas > remaining {
             let unfit =
                 unfit.iter().map(|(node, why)| format!(" (node {node} {})", why.describe()));
+            let or_wait = match replicas <= others.len() {
+                true => ", or retry once the other nodes are fit again",
+                false => "",
+            };
             return Err(BrokerError::InvalidArgument {
                 field: "node_id".into(),
                 why: format!(
                     "topic '{}' has {replicas} replicas per partition, but removing node {node_id} \
-                     would leave {remaining} nodes{}; let another node join first",
+                     would leave {remaining} nodes{}; let another node join first{or_wait}",
                     topic.name,
                     unfit.collect::<String>()
                 ),

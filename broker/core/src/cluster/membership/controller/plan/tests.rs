@@ -7,6 +7,7 @@ use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{FinishReassignment, NodeImage, ReassignPartitions, ReplicaLoad};
 
 use super::*;
+use crate::cluster::membership::controller::check_enough_nodes_remain;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::placement::moves::{Stuck, cause};
 use crate::cluster::planner::NodeFacts;
@@ -302,4 +303,18 @@ fn node_that_restarts_at_once_after_each_crash_loses_its_vote() {
     assert_eq!(crash_for(&mut state, Duration::ZERO), None);
     let replace_after = state.policy.replace_after;
     assert_eq!(crash_for(&mut state, replace_after), Some([1, 2, 4].into()));
+}
+
+#[test]
+fn rejected_removal_advises_waiting_only_if_enough_nodes_exist() {
+    let remove_beside_crashing_node = |racks| {
+        let mut state = cluster(racks, &[&[1, 2, 3]]);
+        (state.nodes[1].is_on_probation, state.nodes[1].crashes) = (true, 2);
+        check_enough_nodes_remain(&state, 1).map_err(|error| error.to_string())
+    };
+    let advice = "(node 2 keeps crashing); let another node join first";
+    assert!(remove_beside_crashing_node("---").unwrap_err().ends_with(advice));
+    let advice = format!("{advice}, or retry once the other nodes are fit again");
+    assert!(remove_beside_crashing_node("----").unwrap_err().ends_with(&advice));
+    assert_eq!(remove_beside_crashing_node("-----"), Ok(()));
 }

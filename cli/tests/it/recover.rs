@@ -106,6 +106,12 @@ fn retention_waits_for_a_majority_that_confirms_the_topics_settings() {
     nodes.run_ok("topic create orders -p 1 -r 1 -c retention.bytes=0");
     nodes.run_ok("cluster move orders -p 0 --to 1");
     nodes.run_ok("cluster health --wait");
+    let until_deleted = |what| {
+        nodes.runtime.block_on(until(what, || async { nodes.run_ok("consume orders").is_empty() }));
+    };
+    // Node 1 thereby also has producer IDs, which it cannot lease without a majority.
+    nodes.produce("produce orders", "deleted\n");
+    until_deleted("retention runs");
 
     nodes.kill(&[1, 2]);
     std::thread::sleep(Duration::from_millis(CONFIRMATION_MS));
@@ -114,9 +120,7 @@ fn retention_waits_for_a_majority_that_confirms_the_topics_settings() {
     std::thread::sleep(Duration::from_millis(CONFIRMATION_MS));
     assert_eq!(nodes.run_ok("consume orders"), "kept\n");
     nodes.restart(&[1], || ());
-    nodes.runtime.block_on(until("retention resumes", || async {
-        nodes.run_ok("consume orders").is_empty()
-    }));
+    until_deleted("retention resumes");
 }
 
 /// Starts a cluster, and returns its data directories too.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_client::{Client, Lost};
+use highwater_client::Lost;
 use highwater_proto::v1;
 
 use super::nodes::*;
@@ -165,7 +165,7 @@ async fn recover_after_two_replicas_lose(file: &str) {
     remove_files(&nodes, 1, group, file);
     nodes.run_all().await;
 
-    let client = Client::connect(&nodes.broker(2).client_addr().to_string()).await.unwrap();
+    let client = nodes.client(2).await;
     let (admin, lost) = (client.admin(), Lost::Partition(TOPIC, 0));
     until("a list of all copies", || async {
         admin.copies(lost).await.is_ok_and(|found| found.copies.len() == 3)
@@ -310,7 +310,7 @@ async fn compact_and_delete_policy_bounds_the_size_and_survives_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn fences_and_idempotency_keys_outlive_compacted_entries() {
     let nodes = start().await;
-    let client = Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap();
+    let client = nodes.client(0).await;
     let (old, new) = (client.producer(TOPIC).build(), client.producer(TOPIC).build());
     let keyed = || old.fence("writer").idempotency_key("first").send(("key-0", "superseded"));
     keyed().await.unwrap();

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use highwater_client::{Client, Lost, NewTopic};
 use highwater_testing::free_address;
@@ -53,7 +54,8 @@ async fn single_node(dir: &Path) -> (Process, Client) {
     let mut node = Process::prepare(dir.join("data"), &free_address(), &[]);
     node.run();
     node.ready().await;
-    let client = Client::builder().servers(node.client_address.clone()).connect().await.unwrap();
+    let builder = Client::builder().servers(node.client_address.clone());
+    let client = builder.request_timeout(Duration::from_secs(30)).connect().await.unwrap();
     create_and_publish(&client).await;
     (node, client)
 }

@@ -8,6 +8,7 @@ use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_broker::config::Config;
 use highwater_broker::replica::{PartitionHandle, PartitionStatus};
 use highwater_broker::{Broker, BrokerOptions, StartError};
+use highwater_client::Client;
 use highwater_proto::batch::{BatchBuilder, Compression};
 use highwater_proto::v1;
 use highwater_storage::DiskSpace;
@@ -216,6 +217,13 @@ impl Nodes {
 
     pub(crate) fn clients(&self, index: usize) -> Clients {
         Clients::connect(self.broker(index).client_addr())
+    }
+
+    /// Connects to one node. The timeout is long because some calls, such as a recovery, may succeed
+    /// after they have timed out, and are then rejected if they are repeated.
+    pub(crate) async fn client(&self, index: usize) -> Client {
+        let builder = Client::builder().servers(self.broker(index).client_addr().to_string());
+        builder.request_timeout(Duration::from_secs(30)).connect().await.unwrap()
     }
 
     /// Fetches all records of a topic's first partition through one node. Waits out a failover.

@@ -3,7 +3,7 @@
 use futures::StreamExt;
 use highwater_client::dead_letters::Letters;
 use highwater_client::queue::NewQueue;
-use highwater_client::{Admin, Client, Lost, Start, UploadsChoice};
+use highwater_client::{Admin, Lost, Start, UploadsChoice};
 use highwater_remote::{Fault, MemoryStore};
 
 use super::nodes::*;
@@ -12,10 +12,6 @@ use crate::harness::*;
 use crate::tiered::{remote_only, with_store};
 
 const ORDERS: Lost<'_> = Lost::Partition("orders", 0);
-
-async fn connect(nodes: &Nodes) -> Client {
-    Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap()
-}
 
 /// Creates a topic whose only replica is on node 3.
 async fn create_on_node_3(nodes: &Nodes, name: &str, is_tiered: bool) {
@@ -50,7 +46,7 @@ async fn until_only_remote(nodes: &Nodes, end_offset: u64) {
 async fn partition_continues_from_the_store_and_never_assumes_that_it_is_empty() {
     let store = MemoryStore::new();
     let mut nodes = Nodes::start(with_store(&store)).await;
-    let client = connect(&nodes).await;
+    let client = nodes.client(0).await;
     let admin = client.admin();
     create_on_node_3(&nodes, "orders", true).await;
     admin.create_queue(NewQueue::new("jobs", "orders").start(Start::Latest)).await.unwrap();
@@ -90,7 +86,7 @@ async fn partition_continues_from_the_store_and_never_assumes_that_it_is_empty()
 async fn dead_node_with_only_replicas_is_removed_once_they_are_recovered() {
     let store = MemoryStore::new();
     let mut nodes = Nodes::start(with_store(&store)).await;
-    let admin = connect(&nodes).await.admin();
+    let admin = nodes.client(0).await.admin();
     create_on_node_3(&nodes, "orders", true).await;
     create_on_node_3(&nodes, "logs", false).await;
     publish_each(&nodes, ["a", "b"].map(String::from)).await;
@@ -119,7 +115,7 @@ async fn dead_node_with_only_replicas_is_removed_once_they_are_recovered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_letters_at_reused_offsets_are_waiting() {
     let mut nodes = Nodes::start(stable_leaders).await;
-    let client = connect(&nodes).await;
+    let client = nodes.client(0).await;
     let admin = client.admin();
     create_in_small_segments(&nodes, 3).await;
     create_on_node_3(&nodes, "letters", false).await;

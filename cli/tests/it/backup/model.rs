@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_client::{
-    Admin, Client, CommittedOffset, FetchOptions, Lost, NewTopic, Record, Start,
+    Admin, Client, CommittedOffset, FetchOptions, Lost, NewTopic, Record, Start, UploadsChoice,
 };
 use highwater_testing::{Cluster, until};
 use rand::rngs::SmallRng;
@@ -295,7 +295,8 @@ impl Harness {
         self.cluster.kill(1).await;
         let admin = self.admin();
         let recover = async |lost| {
-            until("recovery", || async { admin.recover(lost, 3).await.is_ok() }).await;
+            let attempt = || admin.recover_with(lost, Some(3), UploadsChoice::Fail);
+            until("recovery", || async { attempt().await.is_ok() }).await;
         };
         // The node cannot become ready before its metadata is recovered.
         tokio::join!(self.cluster.start_node(2), async {

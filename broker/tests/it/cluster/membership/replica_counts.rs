@@ -1,13 +1,13 @@
 //! Internal topics follow the cluster's size, and recovered partitions regain their replicas.
 
-use highwater_client::{Admin, Client, Lost};
+use highwater_client::{Admin, Lost};
 
 use super::*;
 
 const INTERNAL: &str = "__scheduled";
 
 async fn admin(nodes: &Nodes) -> Admin {
-    Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap().admin()
+    nodes.client(0).await.admin()
 }
 
 async fn create_internal(nodes: &Nodes, replicas: u32) {

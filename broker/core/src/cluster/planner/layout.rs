@@ -29,6 +29,8 @@ pub(crate) struct Load {
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) facts: NodeFacts,
+    /// Whether it is fit for any partition, which spares the inner loops the search for a reason.
+    pub(super) is_fit: bool,
     /// The index of its rack's first node. A node without a rack shares none.
     pub(super) rack: usize,
     pub(super) replicas: usize,
@@ -89,7 +91,7 @@ impl Node {
         !self.facts.is_unmeasured
             && self.has_files()
             && self.has_space(load.bytes, purpose)
-            && self.facts.unfit_for(purpose, load.is_tiered).is_none()
+            && (self.is_fit || self.facts.unfit_for(purpose, load.is_tiered).is_none())
     }
 
     fn receive(&mut self, bytes: u64) {
@@ -165,6 +167,7 @@ impl Layout {
                 node.disk.map_or(0, |it| it.capacity_bytes.saturating_sub(it.free_bytes));
             Node {
                 facts: node.clone(),
+                is_fit: node.unfit(true).next().is_none(),
                 rack: first.unwrap_or(index),
                 replicas,
                 leaders,

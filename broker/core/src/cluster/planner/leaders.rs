@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::fitness::{Purpose, Unfit};
-use super::layout::{Layout, Partition};
+use super::layout::{Layout, Node, Partition};
 
 /// A partition with less traffic is quiet.
 const BUSY_EVENTS_PER_S: u64 = 10;
@@ -77,8 +77,9 @@ impl Layout {
     }
 
     fn may_lead(&self, node: usize, is_tiered: bool) -> bool {
-        let unfit = self.nodes[node].facts.unfit_to_lead(is_tiered);
-        unfit.is_none_or(|it| it == Unfit::Starting && self.purpose == Purpose::Request)
+        let Node { is_fit, facts, .. } = &self.nodes[node];
+        let is_tolerated = |unfit| unfit == Unfit::Starting && self.purpose == Purpose::Request;
+        *is_fit || facts.unfit_to_lead(is_tiered).is_none_or(is_tolerated)
     }
 
     /// Returns a partition's leader and the followers that could take over. A node that is down

@@ -475,6 +475,7 @@ impl Driver {
                     read_state.high_watermark = Some(assigned.high_watermark);
                     if let (None, Start::Offset(offset)) = (read_state.position, next) {
                         read_state.position = Some(offset);
+                        _ = self.items.send(Item::Resolved);
                     }
                 });
             }

@@ -241,6 +241,7 @@ impl Events {
                         self.skipped.insert(partition, (read_state.generation, position));
                     }
                 }
+                Item::Resolved => {}
                 Item::Error { partition, generation, is_final, error } => {
                     let read_state = read_states.get_mut(&partition);
                     if let Some(read_state) = read_state.filter(|read_state| {

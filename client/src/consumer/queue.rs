@@ -18,6 +18,9 @@ pub(crate) enum Item {
     Chunk(Chunk),
     /// The partition has a new [`ReadState::trailing_gap`].
     Gap(u32),
+    /// A start position is now known. This wakes a reader that waits for an end offset, since no
+    /// event may follow.
+    Resolved,
     /// An error in a partition. If `is_final` is set, nothing follows until a seek.
     Error {
         partition: u32,

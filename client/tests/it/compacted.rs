@@ -169,7 +169,7 @@ async fn reader_is_woken_when_its_start_is_after_the_last_event() {
     soon(client.admin().trim(TOPIC, 0, Start::Latest)).await.unwrap();
     let consumer = client.consumer(TOPIC).start_at(0, Start::Earliest);
     let mut events = soon(consumer.subscribe()).await.unwrap();
-    // In a task of its own, which only the stream can wake.
+    #[expect(clippy::disallowed_methods, reason = "only the stream can wake a task of its own")]
     let position = tokio::spawn(std::future::poll_fn(move |context| {
         assert!(events.poll_next_unpin(context).is_pending());
         events.position(0).map_or(Poll::Pending, Poll::Ready)

@@ -208,8 +208,8 @@ def poll_message(consumer: Consumer, timeout_s: float) -> Message | None:
             raise KafkaException(KafkaError(KafkaError.FENCED_INSTANCE_ID) if is_fenced else error)
         if error.code() == KafkaError._AUTO_OFFSET_RESET:
             raise RuntimeError(f"the consumer lost its position: {error.str()}")
-        if error.str().startswith("Failed to fetch committed offsets"):
-            # librdkafka does not ask again, so the partitions would never start.
+        if error.code() < 0 and error.str().startswith("Failed to fetch committed offsets"):
+            # After a local error librdkafka does not ask again, so the partitions would never start.
             raise NeedsNewClient(error.str())
         print(error, file=sys.stderr)
         return None

@@ -172,7 +172,7 @@ impl Kafka {
         let mut results = Vec::with_capacity(groups.len());
         for (group, topics) in groups {
             let (code, rows) =
-                self.committed_offsets(version, &group, topics, require_stable).await;
+                self.committed_offsets(version, software, &group, topics, require_stable).await;
             results.push((group, code, rows));
         }
         let write_topics = |out: &mut Writer, rows: Topics<FetchedOffset>| {
@@ -218,6 +218,7 @@ impl Kafka {
     async fn committed_offsets(
         &self,
         version: i16,
+        software: ClientSoftware,
         group: &str,
         topics: Option<Topics<i32>>,
         require_stable: bool,
@@ -236,11 +237,17 @@ impl Kafka {
         });
         let VisibleOffsets { mut offsets, pending, denied, .. } = match visible {
             Ok(visible) => visible,
-            Err(code) => {
-                // Before version 2 only partitions can carry the error.
-                let topics = topics.filter(|_| version < 2).unwrap_or_default();
+            Err(group_code) => {
+                let code = match version {
+                    // Only partitions can carry the error.
+                    ..2 => group_code,
+                    _ if software.abandons_offset_fetch(group_code) => {
+                        errors::UNSTABLE_OFFSET_COMMIT
+                    }
+                    _ => return (group_code, Vec::new()),
+                };
                 let failed = |_: &TopicKey, index| FetchedOffset { index, committed: None, code };
-                return (code, map_partitions(topics, failed));
+                return (group_code, map_partitions(topics.unwrap_or_default(), failed));
             }
         };
         let unstable = if require_stable { pending } else { BTreeSet::new() };

@@ -1,5 +1,6 @@
 //! The client library of a connection, as it names itself in ApiVersions (KIP-511).
 
+use super::errors;
 use super::wire::{ProtocolError, Reader};
 
 /// librdkafka's `RD_KAFKA_OFFSET_STORED`, which tells it to fetch the committed offset.
@@ -49,6 +50,20 @@ impl ClientSoftware {
     /// fetches from one node at a time.
     pub(super) fn merges_share_responses(self) -> bool {
         self != Self::Librdkafka
+    }
+
+    /// Whether a consumer may never repeat an OffsetFetch that fails with this retriable code.
+    ///
+    /// librdkafka then leaves the partitions assigned and unread. It does repeat the request, at the
+    /// current coordinator, if they also have `UNSTABLE_OFFSET_COMMIT`.
+    pub(super) fn abandons_offset_fetch(self, code: i16) -> bool {
+        self == Self::Librdkafka
+            && matches!(
+                code,
+                errors::NOT_COORDINATOR
+                    | errors::COORDINATOR_NOT_AVAILABLE
+                    | errors::COORDINATOR_LOAD_IN_PROGRESS
+            )
     }
 
     /// Returns the offset to send with `UNSTABLE_OFFSET_COMMIT`.

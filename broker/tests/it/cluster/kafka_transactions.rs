@@ -7,7 +7,11 @@ use highwater_broker::{Broker, BrokerOptions};
 use highwater_proto::v1;
 use highwater_proto::v1::transaction_service_client::TransactionServiceClient;
 use highwater_storage::SimDisk;
-use kafka_protocol::messages::{FindCoordinatorRequest, ProduceRequest};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsRequest, FindCoordinatorRequest, GroupId, OffsetFetchRequest,
+    ProduceRequest, ResponseKind, TopicName,
+};
 
 use super::nodes::*;
 use crate::harness::*;
@@ -99,7 +103,35 @@ async fn open_transaction_survives_the_loss_of_its_coordinator_and_leaders() {
     assert_eq!(client.group_offset(true).await, (OK, 7));
 }
 
-/// A librdkafka consumer gives up if the node that was named rejects its OffsetFetch.
+#[tokio::test(flavor = "multi_thread")]
+async fn librdkafka_is_told_to_repeat_an_offset_fetch_that_missed_the_coordinator() {
+    let cluster = Cluster::start(3).await;
+    let lookup = FindCoordinatorRequest::default().with_key(text(GROUP));
+    cluster.client.expect(3, &lookup, OK).await;
+    let other = (cluster.leader("__consumer_offsets", 0).await + 1) % 3;
+    let topic = OffsetFetchRequestTopic::default()
+        .with_name(TopicName(text(TOPIC)))
+        .with_partition_indexes(vec![1]);
+    let request = OffsetFetchRequest::default()
+        .with_group_id(GroupId(text(GROUP)))
+        .with_topics(Some(vec![topic]));
+    for (software, expected) in
+        [("librdkafka", vec![(1, UNSTABLE_OFFSET_COMMIT, -1_000)]), ("apache-kafka-java", vec![])]
+    {
+        let mut conn = cluster.connect(other).await;
+        let hello = ApiVersionsRequest::default()
+            .with_client_software_name(text(software))
+            .with_client_software_version(text("1"));
+        conn.send_request(ApiKey::ApiVersions, 3, hello.into()).await;
+        let response = conn.send_request(ApiKey::OffsetFetch, 7, request.clone().into()).await;
+        let ResponseKind::OffsetFetch(response) = response else { unreachable!() };
+        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let partitions =
+            partitions.map(|it| (it.partition_index, it.error_code, it.committed_offset));
+        assert_eq!((response.error_code, Vec::from_iter(partitions)), (NOT_COORDINATOR, expected));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn coordinator_lookup_names_no_node_while_there_is_no_leader() {
     let mut cluster = Cluster::start(3).await;

@@ -27,6 +27,7 @@ pub(crate) const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
 pub(crate) const CONCURRENT_TRANSACTIONS: i16 = 51;
 pub(crate) const UNKNOWN_PRODUCER_ID: i16 = 59;
 pub(crate) const OFFSET_NOT_AVAILABLE: i16 = 78;
+pub(crate) const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 pub(crate) const PRODUCER_FENCED: i16 = 90;
 pub(crate) const TRANSACTION_ABORTABLE: i16 = 120;
 

@@ -12,8 +12,6 @@ use tonic::Status;
 
 use super::*;
 
-const UNSTABLE_OFFSET_COMMIT: i16 = 88;
-
 /// Stops the broker, and starts another on its data.
 async fn restart(TestBroker { broker, dir }: TestBroker) -> (TestBroker, KafkaClient) {
     soon("stopping", broker.stop()).await;

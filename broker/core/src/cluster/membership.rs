@@ -43,6 +43,8 @@ pub(super) struct Membership {
     unreachable_reason: Mutex<String>,
     /// Whether this start is registered with the metadata group.
     is_registered: AtomicBool,
+    /// Notified when the node has registered.
+    pub(super) registered: Notify,
     /// Notified when the node has to register again.
     pub(super) unregistered: Notify,
     /// Held for as long as the directory is used.
@@ -66,6 +68,7 @@ impl Membership {
             waiting_reason: Mutex::new("starting".into()),
             unreachable_reason: Mutex::default(),
             is_registered: AtomicBool::new(false),
+            registered: Notify::new(),
             unregistered: Notify::new(),
             lock: Mutex::new(Some(lock)),
         }
@@ -145,8 +148,9 @@ impl Membership {
 
     pub(super) fn set_registered(&self, is_registered: bool) {
         self.is_registered.store(is_registered, Ordering::Release);
-        if !is_registered {
-            self.unregistered.notify_one();
+        match is_registered {
+            true => self.registered.notify_one(),
+            false => self.unregistered.notify_one(),
         }
     }
 

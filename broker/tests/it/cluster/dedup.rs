@@ -1,6 +1,8 @@
 //! Idempotent producers: every leader recognises retries, also after a restart, and rejects invalid
 //! sequences.
 
+use std::time::Duration;
+
 use highwater_proto::v1;
 
 use super::nodes::*;
@@ -33,6 +35,20 @@ async fn first_producer_of_a_node_gets_an_id_without_the_metadata_majority() {
     nodes.stop(0).await;
     nodes.stop(2).await;
     assert_ne!(new_producer(&nodes).await, new_producer(&nodes).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_producer_learns_why_a_node_has_no_id_for_it() {
+    let mut nodes = Nodes::start(|_| {}).await;
+    let node = nodes.broker(0).node().clone();
+    node.create_assigned_topic("orders", 1, 1, vec![vec![1]], [].into()).await.unwrap();
+    let client = nodes.client(0).await;
+    nodes.stop(1).await;
+    nodes.stop(2).await;
+    while node.allocate_producer_id().await.is_ok() {}
+    let producer = client.producer("orders").delivery_timeout(Duration::from_secs(8)).build();
+    let error = producer.send("a").await.unwrap().await.unwrap_err().to_string();
+    assert!(error.contains("cannot obtain an ID for a new producer"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use highwater_wire::internal::LeaseProducerIds;
 use highwater_wire::internal::metadata_command::Command;
+use tokio::time::timeout;
 
 use super::commands::command;
 use crate::cluster::node::Node;
@@ -17,6 +18,8 @@ const IDS_PER_LEASE: u32 = 1_000;
 /// With fewer IDs left, a node leases a new block in the background.
 const RESERVE: i64 = 500;
 const RESERVE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Shorter than a client's connect timeout, so that the client learns why it got no ID.
+const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Node {
     /// Allocates a producer id that is unique in the cluster.
@@ -25,9 +28,14 @@ impl Node {
             if let Some(id) = self.with_unused_ids(Range::next) {
                 return Ok(id);
             }
-            self.lease_ids_below(1).await.map_err(|error| BrokerError::NotReady {
-                why: format!("node {} cannot obtain an ID for a new producer: {error}", self.id()),
-            })?;
+            let cause = match timeout(ALLOCATION_TIMEOUT, self.lease_ids_below(1)).await {
+                Ok(Ok(())) => continue,
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => "the metadata group does not respond; a majority of the nodes must be up"
+                    .to_owned(),
+            };
+            let why = format!("node {} cannot obtain an ID for a new producer: {cause}", self.id());
+            return Err(BrokerError::NotReady { why });
         }
     }
 
@@ -39,7 +47,8 @@ impl Node {
                 {
                     tracing::debug!(%error, "cannot lease producer IDs; will retry");
                 }
-                tokio::time::sleep(RESERVE_CHECK_INTERVAL).await;
+                _ = timeout(RESERVE_CHECK_INTERVAL, self.inner.membership.registered.notified())
+                    .await;
             }
         };
         self.inner.cancel.run_until_cancelled(keep_reserve).await;

@@ -3,6 +3,8 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
+use highwater_client::{Client, Start};
+
 use crate::backup::assert_exit;
 use crate::backup::transactions::{begin, commit};
 use crate::cluster::Cluster;
@@ -200,4 +202,25 @@ fn group_stops_at_the_end_and_continues_there() {
         cluster.cli(&["consume", "orders", "-g", "a", "--until", "1"]).status.code(),
         Some(2)
     );
+}
+
+#[test]
+fn group_does_not_wait_for_events_that_were_deleted() {
+    let cluster = with_old_and_new_record();
+    let client = cluster.runtime.block_on(Client::connect(&cluster.server)).unwrap();
+    // This member holds the only partition, and commits nothing.
+    let member = client.consumer("orders").group("billing").start(Start::Earliest).subscribe();
+    let _member = cluster.runtime.block_on(member).unwrap();
+    let reader = Command::new(env!("CARGO_BIN_EXE_broker-cli"))
+        .args(["--server", &cluster.server, "--timeout", "5s"])
+        .args(["consume", "orders", "-g", "billing", "-o", "start", "--until", "end"])
+        .env("HIGHWATER_CLI_CONFIG", cluster.dir.path().join("cli.toml"))
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("broker-cli starts");
+    let mut reader = KillOnDrop(reader);
+    let mut notices = BufReader::new(reader.0.stderr.take().expect("a pipe")).lines();
+    assert!(notices.any(|line| line.unwrap().contains("the group makes no progress")));
+    cluster.run_ok(&["topic", "trim", "orders", "--to", "end", "--yes"]);
+    assert!(reader.0.wait().unwrap().success());
 }

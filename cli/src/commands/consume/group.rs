@@ -34,7 +34,7 @@ pub(super) async fn run(
     watcher: &Watcher<'_>,
 ) -> Result<(), Failure> {
     let (admin, filter) = (client.admin(), search::broker_filter(client, consume).await);
-    let (mut members, mut ends) = (Vec::new(), Ends::default());
+    let (mut members, mut ends) = (Vec::new(), Vec::new());
     for topic in &consume.topics {
         Bounds::reject_time(session, &admin, topic, &[], position).await?;
         let builder = client.consumer(topic).stall_timeout(session.timeout).group(group);
@@ -42,12 +42,12 @@ pub(super) async fn run(
             builder.isolation(isolation(consume)).filter(&filter).start(position.start()?);
         if consume.until.is_some() {
             let source = Source { admin: &admin, topic, isolation: isolation(consume) };
-            ends.add(session, &source, position).await?;
+            ends.push(Ends::look_up(session, source, position).await?);
         }
         let subscribing = builder.rack(&consume.rack).subscribe();
         members.push(session.with_timeout("joining the group", subscribing).await?);
     }
-    let mut at_end = pin!(ends.wait_until_committed(session, &admin, group));
+    let mut at_end = pin!(wait_until_committed(session, &admin, group, ends));
     let mut events = stream::select_all(&mut members);
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
     style.start_streaming(&mut out)?;
@@ -90,9 +90,11 @@ pub(super) async fn run(
     outcome.and(flushed)
 }
 
-/// Where the partitions that have events ended when the command started, by topic and partition.
-#[derive(Default)]
-struct Ends(BTreeMap<(String, u32), End>);
+/// Where a topic's unfinished partitions ended when the command started.
+struct Ends<'a> {
+    source: Source<'a>,
+    partitions: BTreeMap<u32, End>,
+}
 
 struct End {
     offset: i64,
@@ -100,13 +102,12 @@ struct End {
     is_after_start: bool,
 }
 
-impl Ends {
-    async fn add(
-        &mut self,
+impl<'a> Ends<'a> {
+    async fn look_up(
         session: &Session,
-        source: &Source<'_>,
+        source: Source<'a>,
         start: Position,
-    ) -> Result<(), Failure> {
+    ) -> Result<Self, Failure> {
         let topic = session
             .with_timeout("looking up the topic", source.admin.get_topic(source.topic))
             .await?;
@@ -116,56 +117,78 @@ impl Ends {
         let all = range_from(Position::Start).await?.ends;
         let after_start =
             if start == Position::Start { all.clone() } else { range_from(start).await?.ends };
-        for (partition, offset) in all {
-            let is_after_start = after_start.contains_key(&partition);
-            self.0.insert((source.topic.to_owned(), partition), End { offset, is_after_start });
+        let partitions = all.into_iter().map(|(partition, offset)| {
+            (partition, End { offset, is_after_start: after_start.contains_key(&partition) })
+        });
+        Ok(Self { partitions: partitions.collect(), source })
+    }
+
+    fn remove_reached(&mut self, committed: &BTreeMap<(String, u32), i64>) {
+        let topic = self.source.topic;
+        self.partitions.retain(|partition, end| {
+            match committed.get(&(topic.to_owned(), *partition)) {
+                Some(offset) => *offset < end.offset,
+                None => end.is_after_start,
+            }
+        });
+    }
+
+    /// Removes the partitions whose events were deleted meanwhile, where no member may ever commit.
+    async fn remove_empty(&mut self, session: &Session) -> Result<(), Failure> {
+        let partitions = Vec::from_iter(self.partitions.keys().copied());
+        let lookup =
+            self.source.resolve_range(session, &partitions, Position::Start, Some(Position::End));
+        if let Some(range) = unless_outage(lookup.await)? {
+            self.partitions.retain(|partition, _| range.ends.contains_key(partition));
         }
         Ok(())
     }
+}
 
-    /// Committed offsets also cover the partitions that other members read.
-    async fn wait_until_committed(
-        &self,
-        session: &Session,
-        admin: &Admin,
-        group: &str,
-    ) -> Result<(), Failure> {
-        let (mut previous, mut progressed_at, mut has_warned) =
-            (BTreeMap::new(), env::now(), false);
-        loop {
-            let context = "reading the committed offsets";
-            let offsets = match session.with_timeout(context, admin.committed_offsets(group)).await
-            {
-                Ok(offsets) => Some(offsets),
-                // The members report a lasting outage, and a blocked output also delays this request.
-                Err(failure) if failure.suggests_outage() => None,
-                Err(failure) => return Err(failure),
-            };
-            if let Some(offsets) = offsets {
-                let committed = offsets.into_iter().map(|it| ((it.topic, it.partition), it.offset));
-                let committed = BTreeMap::from_iter(committed);
-                if self.are_reached_by(&committed) {
-                    return Ok(());
-                }
-                if committed != previous {
-                    (previous, progressed_at) = (committed, env::now());
-                }
+/// Committed offsets also cover the partitions that other members read.
+async fn wait_until_committed(
+    session: &Session,
+    admin: &Admin,
+    group: &str,
+    mut ends: Vec<Ends<'_>>,
+) -> Result<(), Failure> {
+    let (mut previous, mut waiting_since, mut has_warned) = (BTreeMap::new(), env::now(), false);
+    loop {
+        let context = "reading the committed offsets";
+        let offsets = session.with_timeout(context, admin.committed_offsets(group)).await;
+        if let Some(offsets) = unless_outage(offsets)? {
+            let committed = offsets.into_iter().map(|it| ((it.topic, it.partition), it.offset));
+            let committed = BTreeMap::from_iter(committed);
+            ends.iter_mut().for_each(|topic| topic.remove_reached(&committed));
+            if committed != previous {
+                (previous, waiting_since) = (committed, env::now());
             }
-            if !has_warned && env::now() >= progressed_at + session.timeout {
-                has_warned = true;
-                notice(&format!(
-                    "warning: the group makes no progress towards the end; '{}' shows why",
-                    shell::command("broker-cli group describe", group, "")
-                ));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
         }
+        let is_stalled = env::now() >= waiting_since + session.timeout;
+        if is_stalled {
+            waiting_since = env::now();
+            for topic in &mut ends {
+                topic.remove_empty(session).await?;
+            }
+        }
+        if ends.iter().all(|topic| topic.partitions.is_empty()) {
+            return Ok(());
+        }
+        if is_stalled && !has_warned {
+            has_warned = true;
+            notice(&format!(
+                "warning: the group makes no progress towards the end; '{}' shows why",
+                shell::command("broker-cli group describe", group, "")
+            ));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
 
-    fn are_reached_by(&self, committed: &BTreeMap<(String, u32), i64>) -> bool {
-        self.0.iter().all(|(partition, end)| match committed.get(partition) {
-            Some(offset) => *offset >= end.offset,
-            None => !end.is_after_start,
-        })
+/// The members report a lasting outage, and a blocked output also delays a request.
+fn unless_outage<T>(outcome: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match outcome {
+        Err(failure) if failure.suggests_outage() => Ok(None),
+        outcome => outcome.map(Some),
     }
 }

@@ -263,7 +263,8 @@ impl Session {
             Err(_elapsed) => {
                 let message = format!("{context}: no response within {:?}", self.timeout);
                 Err(Failure::new(Exit::TimedOut, message)
-                    .hint("check 'broker-cli cluster health', or try a longer --timeout"))
+                    .hint("check 'broker-cli cluster health', or try a longer --timeout")
+                    .unanswered())
             }
         }
     }

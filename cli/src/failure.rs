@@ -87,6 +87,11 @@ impl Failure {
         self.hint(both.unwrap_or(hint))
     }
 
+    /// Warns that a broker may still act on a request that it has not answered.
+    pub(crate) fn unanswered(self) -> Self {
+        self.and_hint("if you requested a change, it may still take effect")
+    }
+
     /// Replaces the message, and keeps the reason and the exit code.
     pub(crate) fn with_message(self, message: String) -> Self {
         Self { message, ..self }
@@ -242,7 +247,12 @@ fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
 
 impl From<AdminError> for Failure {
     fn from(error: AdminError) -> Self {
-        Self::from_broker_error(error.reason(), error.to_string(), error.refusal())
+        let failure = Self::from_broker_error(error.reason(), error.to_string(), error.refusal());
+        // The hint for OUTCOME_UNKNOWN says this already.
+        let is_unanswered = error.may_have_been_written()
+            && failure.suggests_outage()
+            && !failure.has_reason(reason::OUTCOME_UNKNOWN);
+        if is_unanswered { failure.unanswered() } else { failure }
     }
 }
 
@@ -310,6 +320,8 @@ impl From<io::Error> for Failure {
 
 #[cfg(test)]
 mod tests {
+    use highwater_proto::v1::ErrorDetail;
+
     use super::*;
 
     #[test]
@@ -355,6 +367,17 @@ mod tests {
         for reason_code in [reason::CONNECTION, reason::CIRCUIT_OPEN] {
             let hint = Failure::from_reason(reason_code, String::new()).hint.unwrap();
             assert!(hint.contains("cluster health"), "{hint}");
+        }
+    }
+
+    #[test]
+    fn lost_response_warns_that_a_change_may_take_effect() {
+        for may_have_been_written in [true, false] {
+            let detail = ErrorDetail { may_have_been_written, ..Default::default() };
+            let mut refusal = Refusal::from_detail(&detail);
+            refusal.reason = reason::CONNECTION.to_owned();
+            let hint = Failure::from(AdminError::Refused(refusal)).hint.unwrap();
+            assert_eq!(hint.contains("may still take effect"), may_have_been_written, "{hint}");
         }
     }
 

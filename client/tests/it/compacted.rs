@@ -2,7 +2,6 @@
 //! acknowledged offset.
 
 use std::collections::BTreeMap;
-use std::task::Poll;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -157,24 +156,6 @@ async fn compaction_keeps_the_last_value_per_key_across_restarts_and_codecs() {
     soon(broker.stop()).await;
     let (broker, client) = start(&dir).await;
     wait_for_compaction(&client, &mut live).await;
-    soon(broker.stop()).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn reader_is_woken_when_its_start_is_after_the_last_event() {
-    let dir = tempfile::tempdir().unwrap();
-    let (broker, client) = start(&dir).await;
-    soon(client.admin().create_topic(NewTopic::new(TOPIC).partitions(1))).await.unwrap();
-    publish_one(&client, Record::new("deleted")).await;
-    soon(client.admin().trim(TOPIC, 0, Start::Latest)).await.unwrap();
-    let consumer = client.consumer(TOPIC).start_at(0, Start::Earliest);
-    let mut events = soon(consumer.subscribe()).await.unwrap();
-    #[expect(clippy::disallowed_methods, reason = "only the stream can wake a task of its own")]
-    let position = tokio::spawn(std::future::poll_fn(move |context| {
-        assert!(events.poll_next_unpin(context).is_pending());
-        events.position(0).map_or(Poll::Pending, Poll::Ready)
-    }));
-    assert_eq!(soon(position).await.unwrap(), 1);
     soon(broker.stop()).await;
 }
 

@@ -5,6 +5,7 @@ mod group;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -157,6 +158,24 @@ async fn clients_survive_twenty_rolling_restarts() {
         }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reader_is_woken_when_its_start_is_after_the_last_event() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client().await;
+    create(&client, 1).await;
+    let producer = client.producer(TOPIC).build();
+    soon(soon(producer.send("deleted")).await.unwrap()).await.unwrap();
+    soon(client.admin().trim(TOPIC, 0, Start::Latest)).await.unwrap();
+    let consumer = client.consumer(TOPIC).start_at(0, Start::Earliest);
+    let mut events = soon(consumer.subscribe()).await.unwrap();
+    #[expect(clippy::disallowed_methods, reason = "only the stream can wake a task of its own")]
+    let position = tokio::spawn(std::future::poll_fn(move |context| {
+        assert!(events.poll_next_unpin(context).is_pending());
+        events.position(0).map_or(Poll::Pending, Poll::Ready)
+    }));
+    assert_eq!(soon(position).await.unwrap(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,7 +14,7 @@ const HOUR_MS: i64 = 3_600_000;
 const STAMPED: &str = "stamped";
 
 async fn create_stamped_topic(nodes: &Nodes) -> Client {
-    let client = Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap();
+    let client = nodes.client(0).await;
     let topic = NewTopic::new(STAMPED).config("message.timestamp.type", "LogAppendTime");
     client.admin().create_topic(topic).await.unwrap();
     nodes.wait_for_replicas(STAMPED).await;

@@ -297,7 +297,7 @@ async fn pending_schedules_stay_reported_while_the_source_cannot_list_them() {
     .await;
     let source = Site::of(nodes.broker(0)).await;
     source.fill(1).await;
-    let client = Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap();
+    let client = nodes.client(0).await;
     client.producer(TOPIC).build().send_at(Duration::from_secs(3_600), "later").await.unwrap();
 
     // With their only replica on one node, the schedules are all that the source loses with it.

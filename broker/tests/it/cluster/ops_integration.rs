@@ -1,6 +1,6 @@
 //! Integration with operations tools: scraped metrics and service manager notifications.
 
-use highwater_client::{Client, GroupOffset};
+use highwater_client::GroupOffset;
 use highwater_testing::free_address;
 use tokio::net::UnixDatagram;
 
@@ -12,7 +12,7 @@ use crate::harness::*;
 async fn only_the_coordinator_exports_group_lag_across_all_leaders() {
     let nodes = Nodes::start(|_| {}).await;
     nodes.clients(0).create_topic("orders", 3).await;
-    let client = Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap();
+    let client = nodes.client(0).await;
     let producer = client.producer("orders").build();
     for number in 0..30 {
         producer.send((format!("customer-{number}"), "placed")).await.unwrap().await.unwrap();

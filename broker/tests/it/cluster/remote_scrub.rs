@@ -57,7 +57,7 @@ async fn node_with_another_store_does_not_make_the_first_upload() {
     hide_probes(&store, leader);
     let complaint = format!("node {leader} uses another store");
     enable_tiering(&nodes.clients(0), "orders").await;
-    let client = Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap();
+    let client = nodes.client(0).await;
     let is_uploaded = || store.keys().iter().any(|key| key.ends_with(".events"));
     until("health naming the node", || async {
         assert!(!is_uploaded());

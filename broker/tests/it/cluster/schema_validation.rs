@@ -54,7 +54,7 @@ struct Cluster {
 impl Cluster {
     async fn start(validation: &str) -> Self {
         let nodes = Nodes::start(configure).await;
-        let client = Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap();
+        let client = nodes.client(0).await;
         let topic = NewTopic::new(TOPIC).partitions(2).config("schema.validation", validation);
         client.admin().create_topic(topic).await.unwrap();
         nodes.wait_for_replicas(TOPIC).await;

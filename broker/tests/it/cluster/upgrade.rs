@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_broker::cluster::FEATURE_LEVEL;
-use highwater_client::{Admin, Client};
+use highwater_client::Admin;
 use highwater_proto::v1;
 use highwater_proto::v1::client_quota_service_client::ClientQuotaServiceClient;
 
@@ -67,7 +67,7 @@ async fn feature_level_rises_after_the_last_node_is_upgraded() {
 const HOUR_MS: u64 = 3_600_000;
 
 async fn admin(nodes: &Nodes) -> Admin {
-    Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap().admin()
+    nodes.client(0).await.admin()
 }
 
 /// Waits until health reports a rollback window of this length.

@@ -316,7 +316,8 @@ async fn producer_of_another_cluster_continues_and_a_batch_sent_twice_is_written
     let mut conn = KafkaConnection::connect_to(&broker).await;
     let numbered = |sequence| {
         let mut builder = BatchBuilder::new(Compression::Lz4);
-        builder.set_producer(77, 0, sequence);
+        // This cluster has not issued the ID.
+        builder.set_producer(77_000, 0, sequence);
         builder.push(1_000, None, Some(b"v"), &[]).unwrap();
         builder.build().unwrap()
     };

@@ -468,13 +468,17 @@ fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
     let nodes = Nodes::start(3);
     let create = |topic: &str, dead_node: u64| {
         nodes.until_dead(dead_node);
-        nodes.runtime.block_on(until("the topic", || async {
-            nodes.run(&format!("topic create {topic} -p1 -r2 --if-not-exists")).status.success()
+        // A node that has just restarted may seem down too, so placement could not choose two.
+        let live = [3 - dead_node, 3];
+        let create = format!("topic create {topic} -p1 -r1 --if-not-exists");
+        for line in [create, format!("cluster move {topic} -p0 --to {},{}", live[0], live[1])] {
+            nodes.runtime.block_on(until(&line, || async { nodes.run(&line).status.success() }));
+        }
+        nodes.runtime.block_on(until("the move", || async {
+            let described = nodes.run(&format!("topic describe {topic} -o json")).stdout;
+            serde_json::from_slice::<Value>(&described)
+                .is_ok_and(|it| it["partitions"][0]["replicas"] == json!(live))
         }));
-        let described = nodes.run_ok(&format!("topic describe {topic} -o json"));
-        let replicas =
-            &serde_json::from_str::<Value>(&described).unwrap()["partitions"][0]["replicas"];
-        assert!(!replicas.as_array().unwrap().contains(&json!(dead_node)), "{described}");
         nodes.produce(&format!("produce {topic}"), &format!("{topic}\n"));
     };
     split_and_recover(&nodes, || create("payroll", 1), || create("public", 2));

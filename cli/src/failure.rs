@@ -209,9 +209,10 @@ fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
         reason::INVALID_ARGUMENT | reason::INVALID_TRANSACTION_TIMEOUT | reason::BEYOND_HORIZON => {
             (Exit::Usage, None)
         }
-        reason::CONNECTION | reason::CIRCUIT_OPEN => {
-            (Exit::TimedOut, Some("a node is unreachable: check 'broker-cli cluster health'"))
-        }
+        reason::CONNECTION | reason::CIRCUIT_OPEN => (
+            Exit::TimedOut,
+            Some("a node is unreachable or slow: check 'broker-cli cluster health'"),
+        ),
         reason::TIMEOUT
         | "DEADLINE_EXCEEDED"
         | reason::NOT_LEADER

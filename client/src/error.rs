@@ -331,7 +331,7 @@ pub enum ConnectError {
     #[doc(alias = "AuthenticationFailed")]
     NotLetIn(Refusal),
     /// No address responded in time.
-    #[error("no broker responded within {after:?}: {}", format_attempts(.attempts))]
+    #[error("no broker responded within {after:?}{}", format_attempts(.attempts))]
     Unreachable {
         /// The connect timeout.
         after: Duration,
@@ -346,7 +346,7 @@ pub enum ConnectError {
 fn format_attempts(attempts: &[(String, Refusal)]) -> String {
     let texts: Vec<_> =
         attempts.iter().map(|(address, why)| format!("{address}: {}", why.message)).collect();
-    texts.join("; ")
+    if texts.is_empty() { String::new() } else { format!(": {}", texts.join("; ")) }
 }
 
 impl ConnectError {

@@ -204,8 +204,8 @@ fn group_stops_at_the_end_and_continues_there() {
     );
 }
 
-#[test]
-fn group_does_not_wait_for_events_that_were_deleted() {
+/// Calls `change` while a group waits for the end. Returns the reader's exit code and later notices.
+fn while_group_waits(change: impl FnOnce(&Cluster)) -> (Option<i32>, String) {
     let cluster = with_old_and_new_record();
     let client = cluster.runtime.block_on(Client::connect(&cluster.server)).unwrap();
     // This member holds the only partition, and commits nothing.
@@ -215,12 +215,48 @@ fn group_does_not_wait_for_events_that_were_deleted() {
         .args(["--server", &cluster.server, "--timeout", "5s"])
         .args(["consume", "orders", "-g", "billing", "-o", "start", "--until", "end"])
         .env("HIGHWATER_CLI_CONFIG", cluster.dir.path().join("cli.toml"))
+        .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
         .expect("broker-cli starts");
     let mut reader = KillOnDrop(reader);
-    let mut notices = BufReader::new(reader.0.stderr.take().expect("a pipe")).lines();
-    assert!(notices.any(|line| line.unwrap().contains("the group makes no progress")));
+    let stderr = BufReader::new(reader.0.stderr.take().expect("a pipe"));
+    let mut notices = stderr.lines().map(Result::unwrap);
+    assert!(notices.any(|line| line.contains("the group makes no progress")));
+    change(&cluster);
+    let notices = notices.collect();
+    (reader.0.wait().unwrap().code(), notices)
+}
+
+const DELETION_WARNING: &str = "partition 0 of 'orders' were deleted before the group read them";
+
+#[test]
+fn group_does_not_wait_for_events_that_were_deleted() {
+    let (code, notices) = while_group_waits(|cluster| {
+        cluster.run_ok(&["topic", "trim", "orders", "--to", "end", "--yes"]);
+    });
+    assert!(code == Some(0) && notices.contains(DELETION_WARNING), "{code:?}: {notices}");
+}
+
+#[test]
+fn group_does_not_wait_for_the_end_of_a_replaced_topic() {
+    let (code, notices) = while_group_waits(|cluster| {
+        cluster.run_ok(&["topic", "delete", "orders", "--yes"]);
+        cluster.run_ok(&["topic", "create", "orders"]);
+        cluster.publish("orders", "only\n");
+    });
+    // The reader may look while the topic is absent.
+    let is_explained = notices.contains("created again") || notices.contains("does not exist");
+    assert!(code != Some(0) && is_explained, "{code:?}: {notices}");
+}
+
+#[test]
+fn group_warns_when_it_skips_deleted_events() {
+    let cluster = with_old_and_new_record();
+    cluster.run_ok(&["consume", "orders", "-g", "billing", "-o", "start", "-n", "1"]);
     cluster.run_ok(&["topic", "trim", "orders", "--to", "end", "--yes"]);
-    assert!(reader.0.wait().unwrap().success());
+    cluster.publish("orders", "last\n");
+    let output = cluster.cli(&["consume", "orders", "-g", "billing", "--until", "end"]);
+    assert_exit(&output, 0, DELETION_WARNING);
+    assert_eq!(output.stdout, b"last\n");
 }

@@ -95,6 +95,7 @@ impl GroupConsumerBuilder {
                 session_commands: session_commands.clone(),
                 member_id: settings.member_id.clone(),
                 has_explicit_acks: self.has_explicit_acks || role != Role::default(),
+                on_deleted_events: self.on_deleted_events,
                 transactional,
                 last: None,
                 run: None,

@@ -59,6 +59,7 @@ pub struct GroupConsumerBuilder {
     commit_interval: Duration,
     has_explicit_acks: bool,
     unacked_events_max: usize,
+    on_deleted_events: Option<fn(&ConsumeError)>,
 }
 
 /// The default of `unacked_events_max`.
@@ -83,6 +84,7 @@ impl GroupConsumerBuilder {
             commit_interval: Duration::from_millis(500),
             has_explicit_acks: false,
             unacked_events_max: UNACKED_EVENTS_MAX,
+            on_deleted_events: None,
         }
     }
 
@@ -164,6 +166,13 @@ impl GroupConsumerBuilder {
         self
     }
 
+    /// Sets a function that is called if a partition's next events were deleted before the group read
+    /// them. The member logs this, and resumes at the earliest event. The function must not block.
+    pub fn on_deleted_events(mut self, report: fn(&ConsumeError)) -> Self {
+        self.on_deleted_events = Some(report);
+        self
+    }
+
     /// Limits the events that cannot be committed yet: unacknowledged events, and acknowledged ones
     /// that follow them. The stream waits at this limit. Applies only with explicit
     /// acknowledgements. Minimum: 1. Default: 10,000, and no limit for a worker.
@@ -213,6 +222,7 @@ pub struct GroupEvents {
     session_commands: SessionCommands,
     member_id: String,
     has_explicit_acks: bool,
+    on_deleted_events: Option<fn(&ConsumeError)>,
     /// Set if offsets are committed only in transactions.
     transactional: Option<Arc<Member>>,
     /// The event, run or batch that is done when the next one is requested.
@@ -322,6 +332,7 @@ impl GroupEvents {
                             %refusal,
                             "the group's next offset has been deleted; resuming at the earliest retained event"
                         );
+                        self.on_deleted_events.inspect(|report| report(&error));
                         self.membership.restart_at_earliest(*partition);
                         continue;
                     }

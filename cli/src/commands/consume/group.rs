@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use highwater_client::{Admin, Client, shell};
+use highwater_client::{Admin, Client, ConsumeError, TopicDescription, reason, shell};
 
 use super::blocked::Watcher;
 use super::range::Source;
@@ -44,7 +44,8 @@ pub(super) async fn run(
             let source = Source { admin: &admin, topic, isolation: isolation(consume) };
             ends.push(Ends::look_up(session, source, position).await?);
         }
-        let subscribing = builder.rack(&consume.rack).subscribe();
+        let subscribing =
+            builder.rack(&consume.rack).on_deleted_events(warn_of_deletion).subscribe();
         members.push(session.with_timeout("joining the group", subscribing).await?);
     }
     let mut at_end = pin!(wait_until_committed(session, &admin, group, ends));
@@ -61,7 +62,9 @@ pub(super) async fn run(
             event = events.next() => event,
             reached = &mut at_end, if consume.until.is_some() => {
                 outcome = reached;
-                watcher.warn_now(session).await;
+                if outcome.is_ok() {
+                    watcher.warn_now(session).await;
+                }
                 break;
             }
             _ = tokio::signal::ctrl_c() => break,
@@ -90,9 +93,22 @@ pub(super) async fn run(
     outcome.and(flushed)
 }
 
+fn warn_of_deletion(error: &ConsumeError) {
+    if let ConsumeError::PartitionEnded { topic, partition, .. } = error {
+        warn_of_deletion_in(topic, *partition);
+    }
+}
+
+fn warn_of_deletion_in(topic: &str, partition: u32) {
+    notice(&format!(
+        "warning: events in partition {partition} of '{topic}' were deleted before the group read them"
+    ));
+}
+
 /// Where a topic's unfinished partitions ended when the command started.
 struct Ends<'a> {
     source: Source<'a>,
+    topic_id: String,
     partitions: BTreeMap<u32, End>,
 }
 
@@ -108,9 +124,7 @@ impl<'a> Ends<'a> {
         source: Source<'a>,
         start: Position,
     ) -> Result<Self, Failure> {
-        let topic = session
-            .with_timeout("looking up the topic", source.admin.get_topic(source.topic))
-            .await?;
+        let topic = get_topic(session, &source).await?;
         let partitions = Vec::from_iter(topic.partitions.iter().map(|it| it.partition));
         let range_from =
             |start| source.resolve_range(session, &partitions, start, Some(Position::End));
@@ -120,7 +134,7 @@ impl<'a> Ends<'a> {
         let partitions = all.into_iter().map(|(partition, offset)| {
             (partition, End { offset, is_after_start: after_start.contains_key(&partition) })
         });
-        Ok(Self { partitions: partitions.collect(), source })
+        Ok(Self { partitions: partitions.collect(), topic_id: topic.id, source })
     }
 
     fn remove_reached(&mut self, committed: &BTreeMap<(String, u32), i64>) {
@@ -133,16 +147,28 @@ impl<'a> Ends<'a> {
         });
     }
 
-    /// Removes the partitions whose events were deleted meanwhile, where no member may ever commit.
-    async fn remove_empty(&mut self, session: &Session) -> Result<(), Failure> {
+    /// Checks that the ends can still be reached. Removes the partitions whose events were deleted,
+    /// where no member may ever commit.
+    async fn revalidate(&mut self, session: &Session) -> Result<(), Failure> {
+        let topic = self.source.topic;
+        if get_topic(session, &self.source).await?.id != self.topic_id {
+            let message = format!("topic '{topic}' was deleted and created again during the read");
+            return Err(Failure::from_reason(reason::TOPIC_ID_MISMATCH, message));
+        }
         let partitions = Vec::from_iter(self.partitions.keys().copied());
         let lookup =
             self.source.resolve_range(session, &partitions, Position::Start, Some(Position::End));
-        if let Some(range) = unless_outage(lookup.await)? {
-            self.partitions.retain(|partition, _| range.ends.contains_key(partition));
+        let with_events = lookup.await?.ends;
+        for partition in partitions.into_iter().filter(|it| !with_events.contains_key(it)) {
+            warn_of_deletion_in(topic, partition);
+            self.partitions.remove(&partition);
         }
         Ok(())
     }
+}
+
+async fn get_topic(session: &Session, source: &Source<'_>) -> Result<TopicDescription, Failure> {
+    session.with_timeout("looking up the topic", source.admin.get_topic(source.topic)).await
 }
 
 /// Committed offsets also cover the partitions that other members read.
@@ -153,6 +179,7 @@ async fn wait_until_committed(
     mut ends: Vec<Ends<'_>>,
 ) -> Result<(), Failure> {
     let (mut previous, mut waiting_since, mut has_warned) = (BTreeMap::new(), env::now(), false);
+    let are_reached = |ends: &[Ends<'_>]| ends.iter().all(|topic| topic.partitions.is_empty());
     loop {
         let context = "reading the committed offsets";
         let offsets = session.with_timeout(context, admin.committed_offsets(group)).await;
@@ -165,13 +192,13 @@ async fn wait_until_committed(
             }
         }
         let is_stalled = env::now() >= waiting_since + session.timeout;
-        if is_stalled {
+        if is_stalled || are_reached(&ends) {
             waiting_since = env::now();
             for topic in &mut ends {
-                topic.remove_empty(session).await?;
+                unless_outage(topic.revalidate(session).await)?;
             }
         }
-        if ends.iter().all(|topic| topic.partitions.is_empty()) {
+        if are_reached(&ends) {
             return Ok(());
         }
         if is_stalled && !has_warned {

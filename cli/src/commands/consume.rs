@@ -5,6 +5,7 @@
 
 pub(super) mod blocked;
 mod decode;
+mod deleted;
 mod group;
 mod merge;
 mod queue;

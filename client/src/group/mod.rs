@@ -166,8 +166,11 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets a function that is called if a partition's next events were deleted before the group read
-    /// them. The member logs this, and resumes at the earliest event. The function must not block.
+    /// Sets a function that is called if the next events of a partition are deleted while the member
+    /// owns it. The member logs this, and resumes at the earliest event. The function must not block.
+    ///
+    /// The coordinator itself skips and logs what was deleted before it assigned the partition.
+    /// Until then, the group's description shows [`PartitionFlow::RetentionPassed`].
     pub fn on_deleted_events(mut self, report: fn(&ConsumeError)) -> Self {
         self.on_deleted_events = Some(report);
         self

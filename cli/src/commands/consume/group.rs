@@ -6,12 +6,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use highwater_client::{Admin, Client, ConsumeError, TopicDescription, reason, shell};
+use highwater_client::{Admin, Client, TopicDescription, reason, shell};
 
 use super::blocked::Watcher;
 use super::range::Source;
 use super::search::{self, Search};
-use super::{Style, isolation, write_event};
+use super::{Style, deleted, isolation, write_event};
 use crate::args::Consume;
 use crate::commands::Session;
 use crate::commands::offsets::Bounds;
@@ -44,8 +44,9 @@ pub(super) async fn run(
             let source = Source { admin: &admin, topic, isolation: isolation(consume) };
             ends.push(Ends::look_up(session, source, position).await?);
         }
+        deleted::warn_before_joining(session, &admin, group, topic).await?;
         let subscribing =
-            builder.rack(&consume.rack).on_deleted_events(warn_of_deletion).subscribe();
+            builder.rack(&consume.rack).on_deleted_events(deleted::warn_while_reading).subscribe();
         members.push(session.with_timeout("joining the group", subscribing).await?);
     }
     let mut at_end = pin!(wait_until_committed(session, &admin, group, ends));
@@ -91,18 +92,6 @@ pub(super) async fn run(
         }
     }
     outcome.and(flushed)
-}
-
-fn warn_of_deletion(error: &ConsumeError) {
-    if let ConsumeError::PartitionEnded { topic, partition, .. } = error {
-        warn_of_deletion_in(topic, *partition);
-    }
-}
-
-fn warn_of_deletion_in(topic: &str, partition: u32) {
-    notice(&format!(
-        "warning: events in partition {partition} of '{topic}' were deleted before the group read them"
-    ));
 }
 
 /// Where a topic's unfinished partitions ended when the command started.
@@ -160,7 +149,7 @@ impl<'a> Ends<'a> {
             self.source.resolve_range(session, &partitions, Position::Start, Some(Position::End));
         let with_events = lookup.await?.ends;
         for partition in partitions.into_iter().filter(|it| !with_events.contains_key(it)) {
-            warn_of_deletion_in(topic, partition);
+            deleted::warn(topic, partition);
             self.partitions.remove(&partition);
         }
         Ok(())

@@ -5,7 +5,6 @@
 
 pub(super) mod blocked;
 mod decode;
-mod deleted;
 mod group;
 mod merge;
 mod queue;

@@ -228,7 +228,7 @@ fn while_group_waits(change: impl FnOnce(&Cluster)) -> (Option<i32>, String) {
     (reader.0.wait().unwrap().code(), notices)
 }
 
-const DELETION_WARNING: &str = "partition 0 of 'orders' were deleted before the group read them";
+const DELETION_WARNING: &str = "the group skips to offset 2 in partition 0 of 'orders'";
 
 #[test]
 fn group_does_not_wait_for_events_that_were_deleted() {
@@ -255,8 +255,10 @@ fn group_warns_when_it_skips_deleted_events() {
     let cluster = with_old_and_new_record();
     cluster.run_ok(&["consume", "orders", "-g", "billing", "-o", "start", "-n", "1"]);
     cluster.run_ok(&["topic", "trim", "orders", "--to", "end", "--yes"]);
+    let consume = || cluster.cli(&["consume", "orders", "-g", "billing", "--until", "end"]);
+    assert_exit(&consume(), 0, DELETION_WARNING);
+    // The skip was committed, although no event followed it.
     cluster.publish("orders", "last\n");
-    let output = cluster.cli(&["consume", "orders", "-g", "billing", "--until", "end"]);
-    assert_exit(&output, 0, DELETION_WARNING);
-    assert_eq!(output.stdout, b"last\n");
+    let output = consume();
+    assert_eq!((&output.stdout[..], &*stderr(&output)), (&b"last\n"[..], ""));
 }

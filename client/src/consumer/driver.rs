@@ -485,7 +485,9 @@ impl Driver {
                     "offset {} is no longer in the log, which starts at {}",
                     gap.expected, gap.found
                 );
-                let refusal = Refusal::local(reason::OFFSET_OUT_OF_RANGE, Code::OutOfRange, text);
+                let mut refusal =
+                    Refusal::local(reason::OFFSET_OUT_OF_RANGE, Code::OutOfRange, text);
+                refusal.metadata.insert("log_start_offset".to_owned(), gap.found.to_string());
                 self.end_partition(number, refusal);
             }
         }

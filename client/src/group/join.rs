@@ -70,6 +70,7 @@ impl GroupConsumerBuilder {
             session_timeout: self.session_timeout,
             progress_timeout: self.progress_timeout,
             commit_interval: self.commit_interval,
+            reports_gaps: self.on_deleted_events.is_some(),
         };
         let (session_commands, commands) = mpsc::unbounded_channel();
         let changed = Arc::new(Notify::new());

@@ -409,9 +409,13 @@ impl Membership {
     }
 
     /// Restarts a partition at its earliest event, because the group's position is no longer in the
-    /// log.
-    pub(super) fn restart_at_earliest(&self, partition: u32) {
-        self.restart(partition, |_| Start::Earliest);
+    /// log. Commits the log start if it is known, since no further event may follow.
+    pub(super) fn restart_at_log_start(&self, partition: u32, log_start: Option<i64>) {
+        let generation =
+            self.restart(partition, |_| log_start.map_or(Start::Earliest, Start::Offset));
+        if let Some((generation, log_start)) = generation.zip(log_start) {
+            self.skip_to(partition, generation, log_start);
+        }
     }
 
     /// Restarts a truncated partition at `truncated_to`, or at an earlier event that is not done.
@@ -421,15 +425,14 @@ impl Membership {
         });
     }
 
-    fn restart(&self, partition: u32, start: impl FnOnce(&Ownership) -> Start) {
+    /// Returns the partition's new generation, or `None` if the member no longer reads it.
+    fn restart(&self, partition: u32, start: impl FnOnce(&Ownership) -> Start) -> Option<u64> {
         let mut state = self.state.lock();
-        let Some(ownership) = state.owned.get(&partition).filter(|ownership| ownership.is_open)
-        else {
-            return;
-        };
+        let ownership = state.owned.get(&partition).filter(|ownership| ownership.is_open)?;
         let start = start(ownership);
         state.transactions.forget(partition);
         self.reposition(&mut state, partition, start);
+        Some(state.last_generation)
     }
 
     /// Forgets a partition's deliveries, and continues at `start`.

@@ -32,7 +32,7 @@ use tokio::sync::{oneshot, watch};
 use crate::breaker::BreakerState;
 use crate::consumer::{ConsumerBuilder, EventBatch, Events};
 use crate::env::clamp_duration;
-use crate::error::{ConsumeError, reason};
+use crate::error::{ConsumeError, Refusal, reason};
 use crate::record::Event;
 use crate::types::Start;
 
@@ -59,8 +59,10 @@ pub struct GroupConsumerBuilder {
     commit_interval: Duration,
     has_explicit_acks: bool,
     unacked_events_max: usize,
-    on_deleted_events: Option<fn(&ConsumeError)>,
+    on_deleted_events: Option<ReportDeletion>,
 }
+
+type ReportDeletion = fn(&str, u32, i64);
 
 /// The default of `unacked_events_max`.
 const UNACKED_EVENTS_MAX: usize = 10_000;
@@ -166,12 +168,13 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets a function that is called if the next events of a partition are deleted while the member
-    /// owns it. The member logs this, and resumes at the earliest event. The function must not block.
+    /// Sets a function that is called when the member skips events that were deleted before the
+    /// group read them. Its arguments are the topic, the partition and the offset at which the group
+    /// resumes. It must not block.
     ///
-    /// The coordinator itself skips and logs what was deleted before it assigned the partition.
-    /// Until then, the group's description shows [`PartitionFlow::RetentionPassed`].
-    pub fn on_deleted_events(mut self, report: fn(&ConsumeError)) -> Self {
+    /// Without one, the coordinator skips what was deleted before it assigns a partition, and only
+    /// its own log and metrics show that.
+    pub fn on_deleted_events(mut self, report: fn(&str, u32, i64)) -> Self {
         self.on_deleted_events = Some(report);
         self
     }
@@ -225,7 +228,7 @@ pub struct GroupEvents {
     session_commands: SessionCommands,
     member_id: String,
     has_explicit_acks: bool,
-    on_deleted_events: Option<fn(&ConsumeError)>,
+    on_deleted_events: Option<ReportDeletion>,
     /// Set if offsets are committed only in transactions.
     transactional: Option<Arc<Member>>,
     /// The event, run or batch that is done when the next one is requested.
@@ -305,6 +308,22 @@ impl GroupEvents {
         Some(event)
     }
 
+    /// Resumes a partition whose position is not in its log.
+    fn resume_at_log_start(&self, topic: &str, partition: u32, refusal: &Refusal) {
+        tracing::warn!(
+            partition,
+            %refusal,
+            "the group's next offset has been deleted; resuming at the earliest retained event"
+        );
+        let log_start = refusal.metadata.get("log_start_offset").and_then(|it| it.parse().ok());
+        if let (Some(report), Some(log_start)) = (self.on_deleted_events, log_start)
+            && self.events.position(partition).is_some_and(|position| position < log_start)
+        {
+            report(topic, partition, log_start);
+        }
+        self.membership.restart_at_log_start(partition, log_start);
+    }
+
     /// Polls for the next item that may be delivered. `poll` takes an item from the subscription
     /// and describes its offsets.
     fn poll_deliverable<T>(
@@ -327,16 +346,10 @@ impl GroupEvents {
             let (item, range) = match poll(&mut self.events, context) {
                 Poll::Ready(Some(Ok(delivery))) => delivery,
                 Poll::Ready(Some(Err(error))) => {
-                    if let ConsumeError::PartitionEnded { partition, refusal, .. } = &error
+                    if let ConsumeError::PartitionEnded { topic, partition, refusal } = &error
                         && refusal.reason() == reason::OFFSET_OUT_OF_RANGE
                     {
-                        tracing::warn!(
-                            partition,
-                            %refusal,
-                            "the group's next offset has been deleted; resuming at the earliest retained event"
-                        );
-                        self.on_deleted_events.inspect(|report| report(&error));
-                        self.membership.restart_at_earliest(*partition);
+                        self.resume_at_log_start(topic, *partition, refusal);
                         continue;
                     }
                     if let ConsumeError::Truncated { partition, truncated_to, .. } = error {

@@ -17,6 +17,7 @@ use highwater_wire::v1::join_response::Message as Response;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Streaming};
 
 use super::finished::{self, FinishedByPartition};
@@ -50,6 +51,8 @@ pub(super) struct GroupSettings {
     pub(super) session_timeout: Duration,
     pub(super) progress_timeout: Duration,
     pub(super) commit_interval: Duration,
+    /// Whether the coordinator must leave it to this member to skip deleted events.
+    pub(super) reports_gaps: bool,
 }
 
 /// A command from the application to its session.
@@ -388,7 +391,13 @@ impl Session {
         };
         _ = requests.send(v1::JoinRequest { message: Some(Request::Init(init)) });
         let sent_at = self.client.shared.env.now();
-        let responses = service.join(UnboundedReceiverStream::new(outbound)).await;
+        let mut request = tonic::Request::new(UnboundedReceiverStream::new(outbound));
+        if self.settings.reports_gaps {
+            request
+                .metadata_mut()
+                .insert("highwater-reports-gaps", MetadataValue::from_static("true"));
+        }
+        let responses = service.join(request).await;
         let mut responses = responses.map_err(|status| Refusal::from_status(&status))?.into_inner();
         let first = responses.message().await.map_err(|status| Refusal::from_status(&status))?;
         let Some(v1::JoinResponse { message: Some(Response::Joined(joined)) }) = first else {

@@ -15,6 +15,8 @@ use crate::service::GroupKind;
 
 /// The request metadata key that selects whose groups `List` returns.
 const SCOPE_KEY: &str = "highwater-scope";
+/// The request metadata by which a member of `Join` asks to find deleted events itself.
+const REPORTS_GAPS_KEY: &str = "highwater-reports-gaps";
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.stream("/highwater.v1.GroupService/Join", context, join).admit(Admission::Session);
@@ -35,7 +37,9 @@ async fn join(
 ) -> Result<Response<ResponseStream<v1::JoinResponse>>, Status> {
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
-    let responses = membership::serve(context, caller, request.into_inner(), time_left);
+    let reports_gaps = request.metadata().get(REPORTS_GAPS_KEY).is_some_and(|it| it == "true");
+    let responses =
+        membership::serve(context, caller, request.into_inner(), reports_gaps, time_left);
     Ok(Response::new(responses))
 }
 

@@ -28,6 +28,7 @@ pub(super) fn serve(
     context: ListenerContext,
     caller: Principal,
     inbound: Streaming<v1::JoinRequest>,
+    reports_gaps: bool,
     deadline: Option<Duration>,
 ) -> ResponseStream<v1::JoinResponse> {
     let (outbound, responses) = mpsc::channel(QUEUED_MAX);
@@ -46,7 +47,9 @@ pub(super) fn serve(
             () = context.service.authorizer().access_revoked(&caller) => {
                 StreamEnd::Failed(permissions_changed())
             }
-            end_reason = run(&context, &caller, inbound, &outbound, &mut session) => end_reason,
+            end_reason = run(&context, &caller, inbound, reports_gaps, &outbound, &mut session) => {
+                end_reason
+            }
         };
         if let Some(session) = session {
             session.disconnect().await;
@@ -75,6 +78,7 @@ async fn run<'a>(
     context: &'a ListenerContext,
     caller: &'a Principal,
     mut inbound: Streaming<v1::JoinRequest>,
+    reports_gaps: bool,
     outbound: &Outbound,
     joined: &mut Option<GroupSession<'a>>,
 ) -> StreamEnd {
@@ -86,7 +90,7 @@ async fn run<'a>(
         }
         Ok(None) | Err(_) => return StreamEnd::Closed,
     };
-    let session = match context.service.groups().join(caller, init).await {
+    let session = match context.service.groups().join(caller, init, reports_gaps).await {
         Ok(session) => joined.insert(session),
         Err(error) => return fail(error),
     };

@@ -11,7 +11,7 @@ use highwater_client::{Admin, Client, TopicDescription, reason, shell};
 use super::blocked::Watcher;
 use super::range::Source;
 use super::search::{self, Search};
-use super::{Style, deleted, isolation, write_event};
+use super::{Style, isolation, write_event};
 use crate::args::Consume;
 use crate::commands::Session;
 use crate::commands::offsets::Bounds;
@@ -44,9 +44,8 @@ pub(super) async fn run(
             let source = Source { admin: &admin, topic, isolation: isolation(consume) };
             ends.push(Ends::look_up(session, source, position).await?);
         }
-        deleted::warn_before_joining(session, &admin, group, topic).await?;
         let subscribing =
-            builder.rack(&consume.rack).on_deleted_events(deleted::warn_while_reading).subscribe();
+            builder.rack(&consume.rack).on_deleted_events(warn_of_deletion).subscribe();
         members.push(session.with_timeout("joining the group", subscribing).await?);
     }
     let mut at_end = pin!(wait_until_committed(session, &admin, group, ends));
@@ -94,6 +93,13 @@ pub(super) async fn run(
     outcome.and(flushed)
 }
 
+fn warn_of_deletion(topic: &str, partition: u32, log_start: i64) {
+    notice(&format!(
+        "warning: the group skips to offset {log_start} in partition {partition} of '{topic}', \
+         because earlier offsets were deleted before it read them"
+    ));
+}
+
 /// Where a topic's unfinished partitions ended when the command started.
 struct Ends<'a> {
     source: Source<'a>,
@@ -120,7 +126,10 @@ impl<'a> Ends<'a> {
         let all = range_from(Position::Start).await?.ends;
         let after_start =
             if start == Position::Start { all.clone() } else { range_from(start).await?.ends };
-        let partitions = all.into_iter().map(|(partition, offset)| {
+        // Where no event is left, a group that is behind must still skip the deleted ones.
+        let log_starts =
+            topic.partitions.iter().filter_map(|it| Some((it.partition, it.offsets()?.start)));
+        let partitions = log_starts.chain(all).map(|(partition, offset)| {
             (partition, End { offset, is_after_start: after_start.contains_key(&partition) })
         });
         Ok(Self { partitions: partitions.collect(), topic_id: topic.id, source })
@@ -148,9 +157,9 @@ impl<'a> Ends<'a> {
         let lookup =
             self.source.resolve_range(session, &partitions, Position::Start, Some(Position::End));
         let with_events = lookup.await?.ends;
-        for partition in partitions.into_iter().filter(|it| !with_events.contains_key(it)) {
-            deleted::warn(topic, partition);
-            self.partitions.remove(&partition);
+        let emptied = self.partitions.extract_if(.., |it, _| !with_events.contains_key(it));
+        for (partition, end) in emptied {
+            warn_of_deletion(topic, partition, end.offset);
         }
         Ok(())
     }
@@ -172,13 +181,15 @@ async fn wait_until_committed(
     loop {
         let context = "reading the committed offsets";
         let offsets = session.with_timeout(context, admin.committed_offsets(group)).await;
-        if let Some(offsets) = unless_outage(offsets)? {
-            let committed = offsets.into_iter().map(|it| ((it.topic, it.partition), it.offset));
-            let committed = BTreeMap::from_iter(committed);
-            ends.iter_mut().for_each(|topic| topic.remove_reached(&committed));
-            if committed != previous {
-                (previous, waiting_since) = (committed, env::now());
-            }
+        let Some(offsets) = unless_outage(offsets)? else {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            continue;
+        };
+        let committed = offsets.into_iter().map(|it| ((it.topic, it.partition), it.offset));
+        let committed = BTreeMap::from_iter(committed);
+        ends.iter_mut().for_each(|topic| topic.remove_reached(&committed));
+        if committed != previous {
+            (previous, waiting_since) = (committed, env::now());
         }
         let is_stalled = env::now() >= waiting_since + session.timeout;
         if is_stalled || are_reached(&ends) {

@@ -24,6 +24,9 @@ pub(crate) struct GroupSession<'a> {
     principal: &'a Principal,
     /// The member's join parameters. `principal` may consume all of its topics.
     spec: JoinSpec,
+    /// Whether the member reports deleted events itself. It finds them only if its assignments
+    /// have the committed offsets unchanged.
+    reports_gaps: bool,
     connection: MemberConnection,
     inbox: mpsc::Receiver<ToMember>,
     stopping: watch::Receiver<bool>,
@@ -38,6 +41,7 @@ impl GroupService {
         &'a self,
         principal: &'a Principal,
         init: v1::JoinInit,
+        reports_gaps: bool,
     ) -> Result<GroupSession<'a>, BrokerError> {
         self.authorizer.authorize(principal, Right::Consume, Resource::Group(&init.group))?;
         for topic in &init.topics {
@@ -57,7 +61,15 @@ impl GroupService {
         };
         let (connection, inbox) = self.groups.join(&init.group, spec.clone(), init.returns).await?;
         let stopping = self.node.watch_stopping();
-        Ok(GroupSession { service: self, principal, spec, connection, inbox, stopping })
+        Ok(GroupSession {
+            service: self,
+            principal,
+            spec,
+            reports_gaps,
+            connection,
+            inbox,
+            stopping,
+        })
     }
 }
 
@@ -89,9 +101,11 @@ impl GroupSession<'_> {
             // Their previous reader is already fenced.
             self.connection.release(hidden).await;
         }
-        let skipped = self.service.partitions.skip_deleted_offsets(partitions).await;
-        if !skipped.is_empty() {
-            self.connection.skip_deleted(skipped).await;
+        if !self.reports_gaps {
+            let skipped = self.service.partitions.skip_deleted_offsets(partitions).await;
+            if !skipped.is_empty() {
+                self.connection.skip_deleted(skipped).await;
+            }
         }
         message
     }

@@ -181,18 +181,17 @@ async fn wait_until_committed(
     loop {
         let context = "reading the committed offsets";
         let offsets = session.with_timeout(context, admin.committed_offsets(group)).await;
-        let Some(offsets) = unless_outage(offsets)? else {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            continue;
-        };
-        let committed = offsets.into_iter().map(|it| ((it.topic, it.partition), it.offset));
-        let committed = BTreeMap::from_iter(committed);
-        ends.iter_mut().for_each(|topic| topic.remove_reached(&committed));
-        if committed != previous {
-            (previous, waiting_since) = (committed, env::now());
+        let has_offsets = offsets.is_ok();
+        if let Some(offsets) = unless_outage(offsets)? {
+            let committed = offsets.into_iter().map(|it| ((it.topic, it.partition), it.offset));
+            let committed = BTreeMap::from_iter(committed);
+            ends.iter_mut().for_each(|topic| topic.remove_reached(&committed));
+            if committed != previous {
+                (previous, waiting_since) = (committed, env::now());
+            }
         }
         let is_stalled = env::now() >= waiting_since + session.timeout;
-        if is_stalled || are_reached(&ends) {
+        if has_offsets && (is_stalled || are_reached(&ends)) {
             waiting_since = env::now();
             for topic in &mut ends {
                 unless_outage(topic.revalidate(session).await)?;

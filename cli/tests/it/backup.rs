@@ -51,7 +51,7 @@ fn files(directory: impl AsRef<Path>) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// Starts a command without waiting for it.
-fn spawn(configuration: &Path, arguments: &[&str]) -> Child {
+pub(crate) fn spawn(configuration: &Path, arguments: &[&str]) -> Child {
     Command::new(env!("CARGO_BIN_EXE_broker-cli"))
         .args(arguments)
         .env("HIGHWATER_CLI_CONFIG", configuration.join("cli.toml"))

@@ -1,12 +1,12 @@
 //! The position syntax of `consume`, `topic trim` and `group reset-offsets`.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::Child;
 
 use highwater_client::{Client, Start};
 
-use crate::backup::assert_exit;
 use crate::backup::transactions::{begin, commit};
+use crate::backup::{assert_exit, spawn};
 use crate::cluster::Cluster;
 use crate::stderr;
 
@@ -141,17 +141,15 @@ impl Drop for KillOnDrop {
     }
 }
 
+fn spawn_member(cluster: &Cluster, options: &[&str]) -> KillOnDrop {
+    let consume = ["--server", &cluster.server, "consume", "orders", "-g", "billing"];
+    KillOnDrop(spawn(cluster.dir.path(), &[&consume, options].concat()))
+}
+
 #[test]
 fn reset_can_wait_for_a_killed_members_session_to_expire() {
     let cluster = with_old_and_new_record();
-    let member = Command::new(env!("CARGO_BIN_EXE_broker-cli"))
-        .args(["--server", &cluster.server, "consume", "orders", "-g", "billing"])
-        .env("HIGHWATER_CLI_CONFIG", cluster.dir.path().join("cli.toml"))
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .expect("broker-cli starts");
-    let mut member = KillOnDrop(member);
+    let mut member = spawn_member(&cluster, &[]);
     let printed = BufReader::new(member.0.stdout.take().expect("a pipe")).lines().take(2).count();
     assert_eq!(printed, 2);
     let reset =
@@ -211,15 +209,7 @@ fn while_group_waits(change: impl FnOnce(&Cluster)) -> (Option<i32>, String) {
     // This member holds the only partition, and commits nothing.
     let member = client.consumer("orders").group("billing").start(Start::Earliest).subscribe();
     let _member = cluster.runtime.block_on(member).unwrap();
-    let reader = Command::new(env!("CARGO_BIN_EXE_broker-cli"))
-        .args(["--server", &cluster.server, "--timeout", "5s"])
-        .args(["consume", "orders", "-g", "billing", "-o", "start", "--until", "end"])
-        .env("HIGHWATER_CLI_CONFIG", cluster.dir.path().join("cli.toml"))
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("broker-cli starts");
-    let mut reader = KillOnDrop(reader);
+    let mut reader = spawn_member(&cluster, &["--timeout", "5s", "-o", "start", "--until", "end"]);
     let stderr = BufReader::new(reader.0.stderr.take().expect("a pipe"));
     let mut notices = stderr.lines().map(Result::unwrap);
     assert!(notices.any(|line| line.contains("the group makes no progress")));

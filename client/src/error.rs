@@ -638,7 +638,8 @@ pub enum ConsumeError {
         /// The cause.
         refusal: Refusal,
     },
-    /// The background task died with its runtime or panicked. The stream ends; subscribe again.
+    /// The background task died with its runtime or panicked, or the one topic that a group member
+    /// may read was replaced. The stream ends; subscribe again.
     #[error("the subscription to '{topic}' stopped: {refusal}")]
     Stopped {
         /// The topic.

@@ -1,7 +1,11 @@
 //! Consumer groups on one broker: partition assignment and committed offsets.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::Relaxed;
 
+use futures::StreamExt;
+use highwater_client::{Client, Start};
 use highwater_proto::batch::{BatchBuilder, BatchView, Compression};
 use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::{internal, v1};
@@ -342,6 +346,46 @@ async fn group_behind_retention_resumes_at_the_log_start() {
     .await;
     let (_, metrics) = http_get(broker.broker.http_addr(), "/metrics").await;
     assert!(metrics.contains("highwater_group_skipped_records_total 3"), "{metrics}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skip_that_a_member_reports_itself_is_counted_too() {
+    static RESUMED_AT: AtomicI64 = AtomicI64::new(0);
+    let broker = TestBroker::start().await;
+    let clients = broker.clients();
+    clients.create_topic("orders", 1).await;
+    clients.publish("orders", 0, &["0", "1", "2", "3"]).await;
+    let client = Client::connect(&broker.broker.client_addr().to_string()).await.unwrap();
+    let member = client.consumer("orders").group("billing");
+    let member = member.on_deleted_events(|_, _, offset| RESUMED_AT.store(offset, Relaxed));
+    member.clone().subscribe().await.unwrap().close().await;
+    client.admin().trim("orders", 0, Start::Offset(3)).await.unwrap();
+    let mut events = member.subscribe().await.unwrap();
+    assert_eq!(soon("an event", events.next()).await.unwrap().unwrap().offset, 3);
+    assert_eq!(RESUMED_AT.load(Relaxed), 3);
+    events.commit().await.unwrap();
+    let (_, metrics) = http_get(broker.broker.http_addr(), "/metrics").await;
+    assert!(metrics.contains("highwater_group_skipped_records_total 3"), "{metrics}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_a_topic_id_leaves_the_topics_successor_to_others() {
+    let broker = TestBroker::start().await;
+    let clients = broker.clients();
+    clients.create_topic("orders", 1).await;
+    let client = Client::connect(&broker.broker.client_addr().to_string()).await.unwrap();
+    let member = client.consumer("orders").group("billing");
+    let bound = member.clone().topic_id(client.admin().get_topic("orders").await.unwrap().id);
+    let mut events = bound.clone().subscribe().await.unwrap();
+    client.admin().delete_topic("orders").await.unwrap();
+    clients.create_topic("orders", 1).await;
+    clients.publish("orders", 0, &["new"]).await;
+    let error = soon("the error", events.next()).await.unwrap().unwrap_err();
+    assert_eq!(error.reason(), "TOPIC_ID_MISMATCH");
+    assert!(soon("the end", events.next()).await.is_none());
+    assert_eq!(bound.subscribe().await.unwrap_err().reason(), "TOPIC_ID_MISMATCH");
+    let mut successor = member.subscribe().await.unwrap();
+    assert_eq!(soon("an event", successor.next()).await.unwrap().unwrap().offset, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,9 @@
 
 pub(super) mod blocked;
 mod decode;
+mod deletion;
 mod group;
+mod group_end;
 mod merge;
 mod queue;
 mod range;
@@ -23,6 +25,7 @@ use self::blocked::Watcher;
 use self::decode::DecodedRecord;
 use self::table::EventTable;
 use super::Session;
+use super::diagnosis::diagnose_outage;
 use super::offsets::report_future_time;
 use crate::args::{Consume, PositionOrFormat};
 use crate::failure::Failure;
@@ -77,7 +80,10 @@ pub(crate) async fn run(session: &Session, mut consume: Consume) -> Result<(), F
             }
         }
     };
-    watcher.watch_during(Box::pin(reading)).await
+    match watcher.watch_during(Box::pin(reading)).await {
+        Err(failure) => Err(diagnose_outage(client, failure).await),
+        outcome => outcome,
+    }
 }
 
 /// Returns the position that `-o` or `--offset` gives, if it agrees with the other options.

@@ -92,10 +92,13 @@ impl Bounds {
     pub(super) fn report_moves(&self, to: Start) {
         for (offset, partition, Range { start, end }) in self.lacking(to) {
             let (side, nearest) = if offset < start { ("start", start) } else { ("end", end) };
-            notice(&format!(
-                "note: partition {partition} has no offset {offset}; using its {side}, {nearest}"
-            ));
+            report_move(partition, offset, side, nearest);
         }
+    }
+
+    /// Returns the partitions that end before the offset `to`, each with its log start.
+    pub(super) fn ending_before(&self, to: i64) -> Vec<(u32, i64)> {
+        self.0.iter().filter(|(_, log)| log.end < to).map(|(at, log)| (*at, log.start)).collect()
     }
 
     /// Returns the offset `to` with each partition that lacks it.
@@ -107,6 +110,11 @@ impl Bounds {
             _ => None,
         })
     }
+}
+
+/// Reports that a command uses the `side` of a log, at `to`, instead of `offset`.
+pub(super) fn report_move(partition: u32, offset: i64, side: &str, to: i64) {
+    notice(&format!("note: partition {partition} has no offset {offset}; using its {side}, {to}"));
 }
 
 fn out_of_range(offset: i64, partition: u32, Range { start, end }: &Range<i64>) -> Failure {

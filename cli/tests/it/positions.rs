@@ -146,6 +146,11 @@ fn spawn_member(cluster: &Cluster, options: &[&str]) -> KillOnDrop {
     KillOnDrop(spawn(cluster.dir.path(), &[&consume, options].concat()))
 }
 
+/// Returns the lines of a member's standard error.
+fn notices(member: &mut KillOnDrop) -> impl Iterator<Item = String> + use<> {
+    BufReader::new(member.0.stderr.take().expect("a pipe")).lines().map(Result::unwrap)
+}
+
 #[test]
 fn reset_can_wait_for_a_killed_members_session_to_expire() {
     let cluster = with_old_and_new_record();
@@ -210,8 +215,7 @@ fn while_group_waits(change: impl FnOnce(&Cluster)) -> (Option<i32>, String) {
     let member = client.consumer("orders").group("billing").start(Start::Earliest).subscribe();
     let _member = cluster.runtime.block_on(member).unwrap();
     let mut reader = spawn_member(&cluster, &["--timeout", "5s", "-o", "start", "--until", "end"]);
-    let stderr = BufReader::new(reader.0.stderr.take().expect("a pipe"));
-    let mut notices = stderr.lines().map(Result::unwrap);
+    let mut notices = notices(&mut reader);
     assert!(notices.any(|line| line.contains("the group makes no progress")));
     change(&cluster);
     let notices = notices.collect();
@@ -236,8 +240,87 @@ fn group_does_not_wait_for_the_end_of_a_replaced_topic() {
         cluster.publish("orders", "only\n");
     });
     // The reader may look while the topic is absent.
-    let is_explained = notices.contains("created again") || notices.contains("does not exist");
-    assert!(code != Some(0) && is_explained, "{code:?}: {notices}");
+    assert!(code != Some(0) && notices.contains("was deleted"), "{code:?}: {notices}");
+}
+
+#[test]
+fn group_reports_a_topic_that_is_deleted_before_the_end() {
+    let (code, notices) = while_group_waits(|cluster| {
+        cluster.run_ok(&["topic", "delete", "orders", "--yes"]);
+    });
+    assert!(code == Some(3) && notices.contains("deleted during the read"), "{code:?}: {notices}");
+}
+
+#[test]
+fn group_without_an_end_warns_of_a_deleted_topic_and_reads_its_successor() {
+    let cluster = with_old_and_new_record();
+    let mut member = spawn_member(&cluster, &[]);
+    let mut printed = BufReader::new(member.0.stdout.take().expect("a pipe")).lines();
+    assert_eq!(printed.by_ref().take(2).count(), 2);
+    cluster.run_ok(&["topic", "delete", "orders", "--yes"]);
+    assert!(notices(&mut member).any(|line| line.contains("topic 'orders' was deleted")));
+    cluster.run_ok(&["topic", "create", "orders"]);
+    cluster.publish("orders", "next\n");
+    assert_eq!(printed.next().unwrap().unwrap(), "next");
+}
+
+#[test]
+fn group_commits_its_start_in_partitions_that_it_has_not_read() {
+    let cluster = with_old_and_new_record();
+    for group in ["billing", "audit"] {
+        assert_eq!(cluster.run_ok(&["consume", "orders", "-g", group, "-n", "0"]), "");
+    }
+    let to_end =
+        |group| cluster.cli(&["consume", "orders", "-g", group, "-o", "end", "--until", "end"]);
+    assert_eq!(to_end("audit").stdout, b"old\nnew\n", "the first member's start applies");
+    cluster.run_ok(&["topic", "trim", "orders", "--to", "end", "--yes"]);
+    assert_exit(&to_end("billing"), 0, DELETION_WARNING);
+}
+
+#[test]
+fn group_says_when_it_replaces_an_offset_with_the_log_start() {
+    let cluster = with_old_and_new_record();
+    let consume = |group, offset| {
+        let output =
+            cluster.cli(&["consume", "orders", "-g", group, "-o", offset, "--until", "end"]);
+        assert!(output.status.success(), "{}", stderr(&output));
+        (stderr(&output), String::from_utf8(output.stdout).unwrap())
+    };
+    let note = "note: partition 0 has no offset 9; using its start, 0\n";
+    assert_eq!(consume("a", "9"), (note.into(), "old\nnew\n".into()));
+    assert_eq!(consume("a", "9"), ("".into(), "".into()), "a committed offset takes precedence");
+    assert_eq!(consume("b", "1"), ("".into(), "new\n".into()));
+    assert_eq!(consume("c", "2"), ("".into(), "".into()));
+}
+
+#[test]
+fn group_does_not_warn_of_a_deleted_transaction_marker() {
+    let cluster = Cluster::start();
+    cluster.run_ok(&["topic", "create", "orders"]);
+    let produced = cluster.produce(&["produce", "orders", "--transaction", "t"], b"only\n");
+    assert!(produced.status.success());
+    assert_eq!(cluster.run_ok(&["consume", "orders", "-g", "billing", "-n", "1"]), "only\n");
+    cluster.run_ok(&["topic", "trim", "orders", "--to", "end", "--yes"]);
+    let output = cluster.cli(&["consume", "orders", "-g", "billing", "--until", "end"]);
+    assert_eq!((output.status.code(), &*stderr(&output)), (Some(0), ""));
+}
+
+#[test]
+fn group_warns_of_deleted_events_after_a_handover() {
+    let cluster = with_old_and_new_record();
+    let client = cluster.runtime.block_on(Client::connect(&cluster.server)).unwrap();
+    // This member holds the only partition, and reads nothing.
+    let first = client.consumer("orders").group("billing").on_deleted_events(|_, _, _| {});
+    let first = cluster.runtime.block_on(first.subscribe()).unwrap();
+    let mut second = spawn_member(&cluster, &[]);
+    let admin = client.admin();
+    while cluster.runtime.block_on(admin.describe_group("billing")).unwrap().members.len() < 2 {
+        assert!(second.0.try_wait().unwrap().is_none());
+        std::thread::sleep(std::time::Duration::from_millis(20));
+    }
+    cluster.run_ok(&["topic", "trim", "orders", "--to", "end", "--yes"]);
+    cluster.runtime.block_on(first.close());
+    assert!(notices(&mut second).any(|line| line.contains(DELETION_WARNING)));
 }
 
 #[test]

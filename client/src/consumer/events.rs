@@ -346,6 +346,14 @@ impl Events {
         self.skipped.pop_first()
     }
 
+    /// Discards the rest of the current chunk. Returns its partition, its seek generation, and the
+    /// offset before which it had no further event.
+    pub(crate) fn discard_chunk(&mut self) -> Option<(u32, u64, i64)> {
+        let mut chunk = self.current.take()?;
+        let next = chunk.next().ok()?.map_or(chunk.next_offset, |record| record.offset);
+        Some((chunk.partition, chunk.generation, next))
+    }
+
     /// Returns the seek generation of the current chunk.
     pub(crate) fn current_generation(&self) -> Option<u64> {
         self.current.as_ref().map(|current| current.generation)

@@ -71,6 +71,7 @@ impl GroupConsumerBuilder {
             progress_timeout: self.progress_timeout,
             commit_interval: self.commit_interval,
             reports_gaps: self.on_deleted_events.is_some(),
+            topic_id: self.topic_id.clone(),
         };
         let (session_commands, commands) = mpsc::unbounded_channel();
         let changed = Arc::new(Notify::new());
@@ -109,7 +110,7 @@ impl GroupConsumerBuilder {
         let deadline = client.shared.env.now() + client.shared.config.request_timeout;
         let failed = |refusal| ConsumeError::CannotSubscribe { topic: topics[0].clone(), refusal };
         wait_until_joined(outcomes, deadline).await.map_err(failed)?;
-        if self.has_moving_start() {
+        if self.commits_start() {
             commit_first_offsets(client, &streams[0].session_commands, deadline)
                 .await
                 .map_err(failed)?;
@@ -117,9 +118,11 @@ impl GroupConsumerBuilder {
         Ok(streams)
     }
 
-    /// Returns whether the start position depends on when it is resolved.
-    fn has_moving_start(&self) -> bool {
+    /// Returns whether the member commits its start position when it joins. It must if the position
+    /// moves with new events, or to notice a deletion in a partition that the group has not read.
+    fn commits_start(&self) -> bool {
         matches!(self.consumer.settings.start, Start::Latest | Start::Timestamp(_))
+            || self.on_deleted_events.is_some()
     }
 
     /// Waits for the topics, and starts a subscription without partitions for each.
@@ -130,7 +133,7 @@ impl GroupConsumerBuilder {
     ) -> Result<Vec<(Subscription, Option<FirstOffsets>)>, ConsumeError> {
         self.consumer.check_filter().await?;
         let mut committed = None;
-        if self.has_moving_start() {
+        if self.commits_start() {
             let fetched = self.consumer.client.admin().committed_offsets(group).await;
             committed = Some(fetched.map_err(|error| {
                 let local = || Refusal::local(error.reason(), error.code(), error.to_string());

@@ -176,7 +176,7 @@ pub(crate) struct Membership {
     /// The limit on tracked events: those that are not done, plus finished ones that cannot be
     /// committed because an earlier event is not done.
     unacked_events_max: usize,
-    /// Replaces `start`, if that depends on when it is resolved.
+    /// Replaces `start`, if the member commits it.
     first_offsets: Option<FirstOffsets>,
     role: Role,
     state: Mutex<State>,
@@ -281,8 +281,7 @@ impl Membership {
 
     /// Returns the offset that this member must commit to fix where a partition starts.
     pub(super) fn first_offset(&self, assigned: &v1::AssignedPartition) -> Option<i64> {
-        let first_offsets = self.first_offsets.as_ref()?;
-        assigned.committed_offset.is_none().then(|| first_offsets.get(assigned))
+        self.first_offsets.as_ref()?.get(assigned).filter(|_| assigned.committed_offset.is_none())
     }
 
     /// Applies an assignment from the coordinator.

@@ -60,6 +60,7 @@ pub struct GroupConsumerBuilder {
     has_explicit_acks: bool,
     unacked_events_max: usize,
     on_deleted_events: Option<ReportDeletion>,
+    topic_id: Option<String>,
 }
 
 type ReportDeletion = fn(&str, u32, i64);
@@ -87,6 +88,7 @@ impl GroupConsumerBuilder {
             has_explicit_acks: false,
             unacked_events_max: UNACKED_EVENTS_MAX,
             on_deleted_events: None,
+            topic_id: None,
         }
     }
 
@@ -172,10 +174,19 @@ impl GroupConsumerBuilder {
     /// group read them. Its arguments are the topic, the partition and the offset at which the group
     /// resumes. It must not block.
     ///
-    /// Without one, the coordinator skips what was deleted before it assigns a partition, and only
-    /// its own log and metrics show that.
+    /// Such a member commits its start position when it joins, so that it also notices deletions in
+    /// partitions that the group has not read yet. Without a function, the coordinator skips what
+    /// was deleted before it assigns a partition, and only its own log and metrics show that.
     pub fn on_deleted_events(mut self, report: fn(&str, u32, i64)) -> Self {
         self.on_deleted_events = Some(report);
+        self
+    }
+
+    /// Reads only the topic with this [id](crate::TopicDescription::id). If the member is assigned
+    /// a partition of a re-created topic, it leaves the group, and its stream ends with
+    /// [`ConsumeError::Stopped`]. By default, it reads the new topic from the start.
+    pub fn topic_id(mut self, id: impl Into<String>) -> Self {
+        self.topic_id = Some(id.into());
         self
     }
 
@@ -399,6 +410,10 @@ impl GroupEvents {
     pub async fn close(mut self) {
         if let Some(last) = self.last.take() {
             self.membership.done(last);
+        }
+        // A transaction's marker may follow. Its deletion would later look like that of an event.
+        if let Some((partition, generation, position)) = self.events.discard_chunk() {
+            self.membership.skip_to(partition, generation, position);
         }
         let (reply, done) = oneshot::channel();
         if self.session_commands.send(SessionCommand::Close(reply)).is_ok() {

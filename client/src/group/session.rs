@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture};
+use highwater_wire::group::REPORTS_GAPS_KEY;
 use highwater_wire::v1;
 use highwater_wire::v1::join_request::Message as Request;
 use highwater_wire::v1::join_response::Message as Response;
@@ -53,6 +54,8 @@ pub(super) struct GroupSettings {
     pub(super) commit_interval: Duration,
     /// Whether the coordinator must leave it to this member to skip deleted events.
     pub(super) reports_gaps: bool,
+    /// If set, the member leaves rather than read a topic with another id.
+    pub(super) topic_id: Option<String>,
 }
 
 /// A command from the application to its session.
@@ -105,7 +108,7 @@ impl JoinStream {
 enum StreamEnd {
     /// The stream failed, and a new one is needed.
     Lost(Refusal),
-    /// The application closed the member.
+    /// The member has left.
     Done,
 }
 
@@ -393,9 +396,7 @@ impl Session {
         let sent_at = self.client.shared.env.now();
         let mut request = tonic::Request::new(UnboundedReceiverStream::new(outbound));
         if self.settings.reports_gaps {
-            request
-                .metadata_mut()
-                .insert("highwater-reports-gaps", MetadataValue::from_static("true"));
+            request.metadata_mut().insert(REPORTS_GAPS_KEY, MetadataValue::from_static("true"));
         }
         let responses = service.join(request).await;
         let mut responses = responses.map_err(|status| Refusal::from_status(&status))?.into_inner();
@@ -456,6 +457,10 @@ impl Session {
             tokio::select! {
                 reply = stream.responses.message() => match reply {
                     Ok(Some(v1::JoinResponse { message: Some(Response::Assignment(assignment)) })) => {
+                        if assignment.partitions.iter().any(|it| self.is_of_other_topic(it)) {
+                            self.leave_replaced_topic(stream).await;
+                            return StreamEnd::Done;
+                        }
                         loading = self.on_assignment(stream, assignment.partitions);
                     }
                     Ok(Some(response)) => self.on_response(response),
@@ -543,6 +548,22 @@ impl Session {
         let request_id = self.commit_requests;
         stream.send(Request::Commit(v1::MemberCommit { request_id, offsets }));
         request_id
+    }
+
+    fn is_of_other_topic(&self, assigned: &v1::AssignedPartition) -> bool {
+        let required = self.settings.topic_id.as_ref();
+        !assigned.topic_id.is_empty() && required.is_some_and(|id| *id != assigned.topic_id)
+    }
+
+    /// Leaves the new topic's partitions to other members, and tells the application why.
+    async fn leave_replaced_topic(&mut self, stream: &mut JoinStream) {
+        self.for_each_topic(Membership::drop_all_partitions);
+        self.leave(stream).await;
+        let text = "the topic was deleted and created again";
+        let refusal = Refusal::local(reason::TOPIC_ID_MISMATCH, Code::FailedPrecondition, text);
+        _ = self.joins.send(Err(refusal.clone()));
+        let topic = self.memberships[0].topic().to_owned();
+        self.memberships[0].report_error(ConsumeError::Stopped { topic, refusal });
     }
 
     /// Applies an assignment, except for the partitions whose finished events must be loaded first.

@@ -29,6 +29,8 @@ pub mod escape;
 pub mod event_json;
 #[doc(hidden)]
 pub mod feature_level;
+#[doc(hidden)]
+pub mod group;
 pub mod isolation;
 pub mod media_type;
 mod mirror;

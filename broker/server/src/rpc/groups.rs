@@ -1,6 +1,7 @@
 //! GroupService and ShareGroupService of one listener. The Join stream is in `membership`.
 
 use highwater_wire::coverage::COVERAGE_KEY;
+use highwater_wire::group::REPORTS_GAPS_KEY;
 use highwater_wire::v1;
 use highwater_wire::v1::loss_service_preview_request::Change;
 use tonic::{Request, Response, Status, Streaming};
@@ -15,8 +16,6 @@ use crate::service::GroupKind;
 
 /// The request metadata key that selects whose groups `List` returns.
 const SCOPE_KEY: &str = "highwater-scope";
-/// The request metadata by which a member of `Join` asks to find deleted events itself.
-const REPORTS_GAPS_KEY: &str = "highwater-reports-gaps";
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.stream("/highwater.v1.GroupService/Join", context, join).admit(Admission::Session);

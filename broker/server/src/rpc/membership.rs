@@ -146,7 +146,7 @@ async fn send(outbound: &Outbound, message: Response) -> Result<(), ()> {
 /// Forwards a member's message, and returns a response if it is rejected. An error ends the stream.
 async fn handle_request(
     context: &ListenerContext,
-    session: &GroupSession<'_>,
+    session: &mut GroupSession<'_>,
     request: v1::JoinRequest,
 ) -> Result<Option<Response>, Result<Status, BrokerError>> {
     match request.message {

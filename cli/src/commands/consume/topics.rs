@@ -13,9 +13,9 @@ use super::range::{LOOKUPS_MAX, ReadRange, Source};
 use super::search::{self, Search};
 use super::{Style, isolation, write_event};
 use crate::args::Consume;
+use crate::commands::Session;
 use crate::commands::offsets::Bounds;
 use crate::commands::topic::check_partitions;
-use crate::commands::{Session, diagnosis};
 use crate::failure::Failure;
 use crate::output::{notice, quiet_on_broken_pipe};
 use crate::position::{Position, as_unix_time_ms};
@@ -39,11 +39,7 @@ pub(super) async fn run(
     position: Position,
     style: &mut Style,
 ) -> Result<(), Failure> {
-    let reader = TopicReader { session, client, consume, position };
-    match reader.run(style).await {
-        Err(failure) => Err(diagnosis::diagnose_outage(client, failure).await),
-        outcome => outcome,
-    }
+    TopicReader { session, client, consume, position }.run(style).await
 }
 
 #[derive(Clone, Copy)]

@@ -2806,7 +2806,8 @@ pub mod group_service_client {
         /// Joins a group; the first message is `init`. The stream carries assignments, heartbeats and
         /// commits, while events come from ConsumerService.Subscribe. Closing the stream does not end the
         /// membership: it lasts until `leave`, or until the session expires without the member
-        /// reconnecting.
+        /// reconnecting. An assignment raises a committed offset whose events were deleted to the log
+        /// start, unless the request has the metadata `highwater-reports-gaps: true`.
         pub async fn join(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::JoinRequest>,

@@ -27,6 +27,8 @@ pub(crate) struct GroupSession<'a> {
     /// Whether the member reports deleted events itself. It finds them only if its assignments
     /// have the committed offsets unchanged.
     reports_gaps: bool,
+    /// The log starts that such a member has yet to skip to.
+    gaps: Vec<(OwnedPartition, i64)>,
     connection: MemberConnection,
     inbox: mpsc::Receiver<ToMember>,
     stopping: watch::Receiver<bool>,
@@ -66,6 +68,7 @@ impl GroupService {
             principal,
             spec,
             reports_gaps,
+            gaps: Vec::new(),
             connection,
             inbox,
             stopping,
@@ -90,7 +93,7 @@ impl GroupSession<'_> {
 
     /// Prepares a message for the member: withholds inherited partitions of hidden topics, and
     /// advances offsets whose records retention has deleted.
-    pub(crate) async fn open(&self, SealedMessage(mut message): SealedMessage) -> ToMember {
+    pub(crate) async fn open(&mut self, SealedMessage(mut message): SealedMessage) -> ToMember {
         let ToMember::Assignment { partitions, .. } = &mut message else { return message };
         let mut is_visible = self.service.authorizer.topic_filter(self.principal);
         let mut is_hidden = |topic: &str| !self.spec.topics.contains(topic) && !is_visible(topic);
@@ -101,19 +104,29 @@ impl GroupSession<'_> {
             // Their previous reader is already fenced.
             self.connection.release(hidden).await;
         }
-        if !self.reports_gaps {
-            let skipped = self.service.partitions.skip_deleted_offsets(partitions).await;
-            if !skipped.is_empty() {
-                self.connection.skip_deleted(skipped).await;
-            }
+        if self.reports_gaps {
+            // The lookup omits partitions that are being revoked, whose last commit may still skip.
+            self.gaps.retain(|gap| partitions.iter().any(|it| it.is_revoking && it.owned == gap.0));
+            self.gaps.extend(
+                self.service.partitions.skip_deleted_offsets(&mut partitions.clone()).await,
+            );
+        } else {
+            self.record_skips(self.service.partitions.skip_deleted_offsets(partitions).await).await;
         }
         message
+    }
+
+    /// Has the coordinator commit these log starts, and log and count the offsets before them.
+    async fn record_skips(&self, starts: Vec<(OwnedPartition, i64)>) {
+        if !starts.is_empty() {
+            self.connection.skip_deleted(starts).await;
+        }
     }
 
     /// Passes offsets to the coordinator, whose response arrives as a message. After an error
     /// nothing is stored and no response follows.
     pub(crate) async fn commit(
-        &self,
+        &mut self,
         request_id: u64,
         offsets: Vec<MemberOffset>,
     ) -> Result<(), BrokerError> {
@@ -128,6 +141,11 @@ impl GroupSession<'_> {
             }
             self.service.faults.check(FaultPoint::Commit, topic)?;
         }
+        let is_passed = |(owned, start): &mut (OwnedPartition, i64)| {
+            offsets.iter().any(|it| it.owned == *owned && it.offset >= *start)
+        };
+        let passed = self.gaps.extract_if(.., is_passed).collect();
+        self.record_skips(passed).await;
         self.connection.commit(request_id, offsets).await;
         Ok(())
     }

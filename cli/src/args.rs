@@ -47,7 +47,7 @@ pub(crate) use remote::{ListRemote, RebuildManifest, Remote, TakeOverRemote};
 pub(crate) use schedule::{Schedule, ScheduleArgs};
 pub(crate) use schema::{Schema, SchemaFile, SchemaImport};
 pub(crate) use transaction::{Transaction, TransactionFilterArgs};
-pub(crate) use tree::{command, output_format};
+pub(crate) use tree::{command, only_reads, output_format};
 
 /// Administer a Highwater cluster, and publish and read events.
 #[derive(Debug, Parser)]

@@ -41,12 +41,15 @@ pub(crate) struct Failure {
     /// The reason code from the broker or the client library; empty for the CLI's own errors.
     reason: String,
     hint: Option<String>,
+    /// Whether a broker may still act on a request that it has not answered.
+    is_unanswered: bool,
 }
 
 impl Failure {
     /// Creates a failure with the given exit code.
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
-        Self { exit, message: message.into(), reason: String::new(), hint: None }
+        let (message, reason) = (message.into(), String::new());
+        Self { exit, message, reason, hint: None, is_unanswered: false }
     }
 
     /// Creates a failure with [`Exit::Error`].
@@ -87,9 +90,17 @@ impl Failure {
         self.hint(both.unwrap_or(hint))
     }
 
-    /// Warns that a broker may still act on a request that it has not answered.
+    /// Records that a broker may still act on a request that it has not answered.
     pub(crate) fn unanswered(self) -> Self {
-        self.and_hint("if you requested a change, it may still take effect")
+        Self { is_unanswered: true, ..self }
+    }
+
+    /// Adds the hint for a command that changes something, if a request got no response.
+    pub(crate) fn of_change(self) -> Self {
+        match self.is_unanswered {
+            true => self.and_hint("if you requested a change, it may still take effect"),
+            false => self,
+        }
     }
 
     /// Replaces the message, and keeps the reason and the exit code.
@@ -131,7 +142,8 @@ impl Failure {
 
     pub(crate) fn from_reason(reason: &str, message: String) -> Self {
         let (exit, hint) = exit_and_hint(reason);
-        Self { exit, message, reason: reason.to_owned(), hint: hint.map(str::to_owned) }
+        let (reason, hint) = (reason.to_owned(), hint.map(str::to_owned));
+        Self { reason, hint, ..Self::new(exit, message) }
     }
 
     /// Creates a failure from a broker error. For an unknown topic it omits the broker's advice to
@@ -377,7 +389,7 @@ mod tests {
             let detail = ErrorDetail { may_have_been_written, ..Default::default() };
             let mut refusal = Refusal::from_detail(&detail);
             refusal.reason = reason::CONNECTION.to_owned();
-            let hint = Failure::from(AdminError::Refused(refusal)).hint.unwrap();
+            let hint = Failure::from(AdminError::Refused(refusal)).of_change().hint.unwrap();
             assert_eq!(hint.contains("may still take effect"), may_have_been_written, "{hint}");
         }
     }

@@ -83,7 +83,7 @@ fn run(cli: Cli, matches: &ArgMatches) -> Result<(), Failure> {
             let done = runtime.block_on(commands::run(session, command));
             // Lets tasks remove their temporary files, but does not wait for standard input.
             runtime.shutdown_timeout(std::time::Duration::from_millis(50));
-            done
+            if args::only_reads(matches) { done } else { done.map_err(Failure::of_change) }
         }
     }
 }

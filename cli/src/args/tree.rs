@@ -8,6 +8,28 @@ use crate::output::Format;
 /// The ID of the `-o` option.
 const OUTPUT: &str = "output_format";
 
+/// The names of the commands and subcommands that only read, whatever their options.
+const READING_COMMANDS: [&str; 18] = [
+    "check",
+    "consume",
+    "dead-letters",
+    "describe",
+    "explain",
+    "export",
+    "get",
+    "health",
+    "info",
+    "lag",
+    "list",
+    "members",
+    "messages",
+    "missing",
+    "options",
+    "status",
+    "stuck",
+    "watch",
+];
+
 /// Returns the complete definition of the command line.
 pub(crate) fn command() -> Command {
     let root = with_output(Cli::command(), output_option());
@@ -47,12 +69,29 @@ pub(crate) fn output_format(matches: &ArgMatches) -> Option<Format> {
     later.or_else(|| matches.try_get_one(OUTPUT).ok()?.copied())
 }
 
+/// Returns whether the command requests no change.
+pub(crate) fn only_reads(matches: &ArgMatches) -> bool {
+    let Some((name, own)) = matches.subcommand() else { return false };
+    let is_dry_run = own.try_get_one("dry_run").is_ok_and(|flag| flag == Some(&true));
+    READING_COMMANDS.contains(&name) || is_dry_run || only_reads(own)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn parse(line: &str) -> ArgMatches {
         command().try_get_matches_from(format!("broker-cli {line}").split(' ')).unwrap()
+    }
+
+    #[test]
+    fn reading_commands_and_previews_request_no_change() {
+        for line in ["consume orders", "user key ls ada", "topic delete orders --dry-run"] {
+            assert!(only_reads(&parse(line)), "{line}");
+        }
+        for line in ["produce orders", "topic delete orders", "topic create list"] {
+            assert!(!only_reads(&parse(line)), "{line}");
+        }
     }
 
     #[test]

@@ -114,12 +114,13 @@ impl Members {
     }
 }
 
-/// Publishes sequentially until `done` is set. Returns the acknowledged values.
+/// Publishes sequentially until `done` is set, and at least 200 events however slow the machine is.
+/// Returns the acknowledged values.
 async fn publish(client: &Client, done: &AtomicBool) -> Vec<String> {
     let producer = client.producer(TOPIC).build();
     let mut acknowledged = Vec::new();
     let mut number = 0;
-    while !done.load(Ordering::Acquire) {
+    while !done.load(Ordering::Acquire) || number < 200 {
         number += 1;
         let value = format!("event {number}");
         let sending = producer.send((format!("key-{number}"), value.clone()));

@@ -1,4 +1,5 @@
-//! Notices the deletion of a topic that a group reads. The member would silently wait for its return.
+//! Reports the events and topics that are deleted while a group reads them. A member itself waits
+//! silently for a deleted topic to return.
 
 use std::time::Duration;
 
@@ -9,6 +10,13 @@ use crate::failure::{Exit, Failure};
 use crate::output::notice;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) fn warn_of_skip(topic: &str, partition: u32, log_start: i64) {
+    notice(&format!(
+        "warning: the group skips to offset {log_start} in partition {partition} of '{topic}', \
+         because earlier offsets were deleted before it read them"
+    ));
+}
 
 /// Fails unless `topic` still has this ID.
 pub(super) async fn check(

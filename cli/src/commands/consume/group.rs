@@ -42,7 +42,8 @@ pub(super) async fn run(
             builder = builder.topic_id(&of_topic.topic_id);
             ends.push(of_topic);
         }
-        let subscribing = builder.rack(&consume.rack).on_deleted_events(warn_of_skip).subscribe();
+        let subscribing =
+            builder.rack(&consume.rack).on_deleted_events(deletion::warn_of_skip).subscribe();
         members.push(session.with_timeout("joining the group", subscribing).await?);
     }
     let mut at_end = pin!(async {
@@ -106,6 +107,9 @@ async fn check_start(
 ) -> Result<(), Failure> {
     let Start::Offset(offset) = start else { return Ok(()) };
     let too_short = Bounds::check(session, admin, topic, &[], start).await?.ending_before(offset);
+    if too_short.is_empty() {
+        return Ok(());
+    }
     let committed = admin.committed_offsets(group);
     let committed = session.with_timeout("reading the committed offsets", committed).await?;
     for (partition, log_start) in too_short {
@@ -114,11 +118,4 @@ async fn check_start(
         }
     }
     Ok(())
-}
-
-pub(super) fn warn_of_skip(topic: &str, partition: u32, log_start: i64) {
-    notice(&format!(
-        "warning: the group skips to offset {log_start} in partition {partition} of '{topic}', \
-         because earlier offsets were deleted before it read them"
-    ));
 }

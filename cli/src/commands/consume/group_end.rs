@@ -7,7 +7,6 @@ use futures::future::{select_all, try_join_all};
 use highwater_client::{Admin, shell};
 
 use super::deletion;
-use super::group::warn_of_skip;
 use super::range::Source;
 use crate::commands::Session;
 use crate::env;
@@ -80,7 +79,7 @@ impl<'a> Ends<'a> {
         let with_events = lookup?.ends;
         let emptied = self.partitions.extract_if(.., |it, _| !with_events.contains_key(it));
         for (partition, end) in emptied {
-            warn_of_skip(topic, partition, end.offset);
+            deletion::warn_of_skip(topic, partition, end.offset);
         }
         Ok(())
     }

@@ -41,6 +41,16 @@ need() {
     { apt update && apt install -y --no-install-recommends "$2"; } || skip "$1 is not there: install the package $2"
 }
 
+# Skips unless the command after $2 prints version $2 of program $1, or a later one.
+need_version() {
+    local found
+    found=$("${@:3}" 2>/dev/null | grep -Eo '[0-9]+(\.[0-9]+)*' | head -n 1) || true
+    printf '%s\n' "$2" "$found" | sort -VC || skip "install $1 $2 or later (found: ${found:-none})"
+}
+need_go() { need_version Go 1.27 go version; }
+need_java() { need_version JDK 25 javac --version; }
+need_maven() { need_java; need_version Maven 3.10 mvn --batch-mode --version; }
+
 # Sets `promtool` to the path of that program.
 need_promtool() {
     local tools=${CARGO_TARGET_DIR:-$root/target}/tools/prometheus
@@ -53,7 +63,7 @@ need_promtool() {
     fi
 }
 
-# Puts grpcurl on the PATH. Compiling it takes minutes, so conda-forge's build is preferred.
+# Puts grpcurl on the PATH. Compiling it takes minutes, so this is conda-forge's latest build.
 need_grpcurl() {
     local version=1.9.3 tools=${CARGO_TARGET_DIR:-$root/target}/tools/grpcurl
     PATH=$tools/bin:$PATH
@@ -80,16 +90,15 @@ python_environment() {
 }
 
 # Copies the dependencies of the Maven project file $2 into $1/lib, unless they are up to date.
-# Further arguments go to Maven.
 maven_dependencies() (
     mkdir -p "$1"
     # Scripts run side by side.
     exec 9>"$1/lock"
     flock 9
-    if cmp -s "$2" "$1/installed.xml"; then return; fi
-    need mvn maven
+    if cmp -s "$2" "$1/installed.xml"; then need_java; return; fi
+    need_maven
     rm -rf "${1:?}/lib"
-    mvn --quiet --batch-mode --file "$2" "${@:3}" dependency:copy-dependencies -DoutputDirectory="$(realpath "$1")/lib" >&2 ||
+    mvn --quiet --batch-mode --file "$2" dependency:copy-dependencies -DoutputDirectory="$(realpath "$1")/lib" >&2 ||
         skip "cannot install the dependencies of $2"
     cp "$2" "$1/installed.xml"
 )

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from enum import StrEnum
 from pathlib import Path
-from typing import Annotated, Any, Generic, Literal, NamedTuple, TypeVar
+from typing import Annotated, Any, Literal, NamedTuple
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
@@ -59,7 +59,6 @@ def test_subclass_needs_its_own_type(client):
         client.publish("unused", RushOrder("ann"))
 
 
-T = TypeVar("T")
 Charge = make_dataclass("Charge", [("cents", int)], frozen=True)
 Refund = make_dataclass("Refund", [("cents", int)], frozen=True)
 PartialRefund = make_dataclass("PartialRefund", [("why", str)], bases=(Refund,), frozen=True)
@@ -107,7 +106,7 @@ class Reading(BaseModel, ser_json_inf_nan="constants", extra="allow"):
     value: float
 
 
-class Page(BaseModel, Generic[T]):
+class Page[T](BaseModel):
     item: T
 
 
@@ -204,10 +203,12 @@ def test_lone_surrogate_is_received(client, name):
         title: str = Field(max_length=9)
         at: datetime
         lines: dict[str, Line]
+        tags: frozendict[str, str]
 
     text = "\ude00😀\\ud83d\U000f0000\ud83d"
     at = datetime(2030, 1, 1, tzinfo=UTC)
     data = {"title": "a\ud83d", "at": at.isoformat(), "lines": {text: {"words": [text]}}}
+    data["tags"] = {text: text}
     structured = {"content-type": "application/cloudevents+json"}
     client.publish(name, json.dumps(data).encode())
     client.publish(name, json.dumps({"data": data}).encode(), headers=structured)

@@ -2,12 +2,12 @@
 
 import json
 import os
-import runpy
 import shutil
 import subprocess
 import sys
 from contextlib import closing
 from http.client import HTTPConnection
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -26,6 +26,7 @@ PYTHON = os.environ.get("EXAMPLES_PYTHON", sys.executable)
 @pytest.fixture(autouse=True)
 def examples(tmp_path, monkeypatch):
     monkeypatch.chdir(shutil.copytree(Path(__file__).parents[1] / "examples", tmp_path / "app"))
+    monkeypatch.syspath_prepend(tmp_path / "app")
 
 
 def test_publisher_and_workers(highwater):
@@ -65,7 +66,7 @@ def test_tracing_middleware(client, name, monkeypatch):
     for parent in 1, 2, 3:
         client.publish(name, "", headers={"traceparent": f"00-{7:032x}-{parent:016x}-01"})
     worker = hw.Worker(client, name)
-    worker.use(runpy.run_path("tracing_middleware.py")["trace_job"])
+    worker.use(import_module("tracing_middleware").trace_job)
 
     @worker.otherwise
     def handle(job):
@@ -84,7 +85,7 @@ def test_tracing_middleware(client, name, monkeypatch):
 
 
 def test_health_probes(client):
-    serve_probes = runpy.run_path("probes.py")["serve_probes"]
+    serve_probes = import_module("probes").serve_probes
     with serve_probes(hw.Worker(client, "queue"), ("127.0.0.1", 0)) as server:
         for path, status in ("/live", 200), ("/ready", 503):
             with closing(HTTPConnection(*server.server_address)) as connection:

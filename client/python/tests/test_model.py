@@ -50,7 +50,7 @@ def log(monkeypatch):
     return log
 
 
-# The driver has its own timeouts, and Python 3.12 warns about forking a process with threads.
+# The driver has its own timeouts, and Python warns about forking a process with threads.
 @pytest.mark.timeout(0)
 @pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 def test_worker_model(broker, client, name, log):

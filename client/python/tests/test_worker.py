@@ -8,6 +8,7 @@ from functools import partial
 from itertools import groupby, islice
 from queue import Queue
 from types import SimpleNamespace
+from typing import TYPE_CHECKING
 from uuid import UUID, uuid4
 
 import pytest
@@ -19,6 +20,9 @@ import highwater_client as hw
 from highwater_client import _patching, _requests, _session, _trace
 from highwater_client import _proto as pb
 from highwater_client.testing import running
+
+if TYPE_CHECKING:
+    from highwater_client import Job
 
 
 @pytest.fixture(autouse=True)
@@ -330,6 +334,18 @@ def test_hung_job_makes_the_worker_release_a_suspect(broker, client, name, old_b
         assert next_started() == (b"next", 1)
         proceed.set()
         assert next_started() == (b"suspect", 3)
+
+
+def test_handler_can_be_annotated_with_a_name_for_type_checkers(client, name):
+    client.declare_queue(name, name)
+    client.publish(name, "")
+    worker = hw.Worker(client, name)
+
+    @worker.otherwise
+    def stop(job: Job) -> None:
+        worker.stop()
+
+    worker.run()
 
 
 def test_time_limit_cancels_an_async_handler(client, name, caplog):

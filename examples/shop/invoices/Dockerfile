@@ -1,5 +1,5 @@
 # The shop's invoice service. The build context is the repository's root.
-ARG PYTHON_IMAGE=python:3.13-slim-bookworm
+ARG PYTHON_IMAGE=python:3.15-slim-trixie
 
 FROM ${PYTHON_IMAGE} AS builder
 WORKDIR /src

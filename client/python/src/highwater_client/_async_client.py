@@ -6,7 +6,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from contextlib import closing
 from datetime import datetime
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
+from typing import Any, Concatenate, Self, Unpack
 
 from . import _proto as pb
 from ._client import Client
@@ -16,17 +16,14 @@ from ._settings import ClientOptions
 from ._subscription import AsyncSubscription, Subscription
 from ._threads import Pool, in_thread
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 _CALLS_IN_FLIGHT_MAX = 64
 
 
-def _awaitable(
+def _awaitable[**P, T](
     method: Callable[Concatenate[Client, P], T],
-) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
+) -> Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]]:
     @functools.wraps(method)
-    async def call(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
+    async def call(self: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return await in_thread(self._pool, lambda: method(self.blocking, *args, **kwargs))
 
     return call

@@ -5,6 +5,7 @@
 """
 
 import dataclasses
+from annotationlib import Format
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
@@ -73,15 +74,12 @@ def _field_names(cls: type) -> tuple[str, ...] | None:
         return (*names, "model_extra") if cls.model_config.get("extra") == "allow" else (*names,)
     if not dataclasses.is_dataclass(cls):
         return None
-    try:
-        hints = get_type_hints(cls, include_extras=True)
-    except NameError:
-        hints = {}
+    hints = get_type_hints(cls, include_extras=True, format=Format.FORWARDREF)
 
     def is_local(field: dataclasses.Field[Any]) -> bool:
         if not field.init and (not field.compare or field.name.startswith("_")):
             return True
-        marks = field.default, *get_args(hints.get(field.name, field.type))
+        marks = field.default, *get_args(hints[field.name])
         return any(isinstance(mark, FieldInfo) and mark.exclude for mark in marks)
 
     return tuple(field.name for field in dataclasses.fields(cls) if not is_local(field))

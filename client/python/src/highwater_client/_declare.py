@@ -8,7 +8,6 @@ import logging
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import timedelta
-from typing import TypeAlias
 
 from . import _proto as pb
 from ._errors import AlreadyExistsError, InvalidRequestError, NotFoundError, PermissionDeniedError
@@ -17,7 +16,7 @@ from ._spelling import QUEUE_DURATIONS, is_same
 from ._time import to_ms
 from ._transport import Method, Transport
 
-Setting: TypeAlias = str | int | float | bool | timedelta
+type Setting = str | int | float | bool | timedelta
 
 _GET_TOPIC = Method("TopicService/Get", pb.TopicServiceGetResponse)
 _CREATE_TOPIC = Method("TopicService/Create", pb.TopicServiceCreateResponse, writes=True)

@@ -10,7 +10,7 @@ from dataclasses import KW_ONLY, dataclass
 from datetime import UTC, datetime
 from functools import cache
 from operator import attrgetter
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 
 from pydantic import BaseModel, TypeAdapter
 from pydantic_core import from_json, to_json, to_jsonable_python
@@ -20,9 +20,8 @@ from . import _proto as pb
 from ._compare import difference
 from ._time import from_unix_ms
 
-T = TypeVar("T")
-Key: TypeAlias = str | bytes | None
-Headers: TypeAlias = Mapping[str, str | bytes | None]
+type Key = str | bytes | None
+type Headers = Mapping[str, str | bytes | None]
 
 # An attribute cannot contain control characters, surrogates or noncharacters.
 _PLANE_ENDS = "".join(chr(plane << 16 | low) for plane in range(17) for low in (0xFFFE, 0xFFFF))
@@ -40,7 +39,9 @@ class _EventType(NamedTuple):
 _event_types: dict[type, _EventType] = {}
 
 
-def event(name: str, *, version: int = 1, key: str | None = None) -> Callable[[type[T]], type[T]]:
+def event[T](
+    name: str, *, version: int = 1, key: str | None = None
+) -> Callable[[type[T]], type[T]]:
     """Makes a dataclass or a pydantic model an event of the CloudEvents type `NAME.vVERSION`.
 
     `key` names the field or property that becomes the event's key.
@@ -228,7 +229,7 @@ class Record:
             return _json.load(from_json, _without_schema_id(data))
         return data.decode() if media_type.startswith("text/") else data
 
-    def parse(self, cls: type[T]) -> T:
+    def parse[T](self, cls: type[T]) -> T:
         """Validates the JSON data as `cls`. Raises `ValueError` if it does not match."""
         data = _without_schema_id(self._payload()[1] or b"null")
         value: T = _json.load(adapter(cls).validate_json, data, by_name=True)

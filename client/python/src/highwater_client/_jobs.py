@@ -35,7 +35,7 @@ class Reject(Exception):
 
 
 class Outcome(NamedTuple):
-    action: "pb.SettleAction"
+    action: pb.SettleAction
     reason: str = ""
     delay_ms: int | None = None
 

@@ -9,11 +9,9 @@ import json
 import re
 from collections import deque
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel
-
-T = TypeVar("T")
 
 # An escaped backslash matches too, so that the text after it is not taken for an escape.
 _ESCAPED_SURROGATES = re.compile(r"\\\\|((?:\\u[dD][89a-fA-F][0-9a-fA-F]{2})+)")
@@ -21,7 +19,7 @@ _SURROGATES = range(0xD800, 0xE000)
 _PRIVATE_USE = range(0xF0000, 0x110000)
 
 
-def load(parse: Callable[..., T], data: bytes, **options: object) -> T:
+def load[T](parse: Callable[..., T], data: bytes, **options: object) -> T:
     """Returns `parse(data, **options)`, also if a string in the data has a lone surrogate."""
     try:
         return parse(data, **options)
@@ -47,6 +45,8 @@ def _translate(value: Any, table: dict[int, int]) -> Any:
         return value.translate(table)
     if isinstance(value, list | tuple | set | frozenset | deque):
         return getattr(value, "_make", type(value))(_translate(it, table) for it in value)
+    if isinstance(value, frozendict):
+        return frozendict(_translate(dict(value), table))
     if isinstance(value, dict):
         translated = copy.copy(value)
         translated.clear()

@@ -62,7 +62,7 @@ class Chain:
                 self._has_waited = True
             self._check_skip()
 
-    def _wait_s(self, run: "_Run", time_limit_s: float | None) -> float:
+    def _wait_s(self, run: _Run, time_limit_s: float | None) -> float:
         if self._has_waited:
             return 0
         if time_limit_s is None:

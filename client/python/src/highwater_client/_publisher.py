@@ -116,7 +116,7 @@ class Call:
         # A batch cannot be withdrawn, so the future cannot be cancelled.
         self.future.set_running_or_notify_cancel()
 
-    def split(self, topic: Topic) -> list["_Part"]:
+    def split(self, topic: Topic) -> list[_Part]:
         parts: list[_Part] = []
         latest: dict[int, _Part] = {}
         for index, partition in enumerate(self._partitions(topic)):

@@ -8,18 +8,18 @@ import threading
 import time
 import weakref
 from collections.abc import Iterator
-from typing import Any, Generic
+from typing import Any
 
 import grpc
 from google.protobuf.message import Message
 
 from ._errors import UnavailableError, from_grpc
-from ._transport import R, Transport
+from ._transport import Transport
 
 _WATCH_S = 0.25
 
 
-class Stream(Generic[R]):
+class Stream[R: Message]:
     """Connects to the transport's current node. Closing the transport closes the stream."""
 
     def __init__(self, transport: Transport, path: str, request: Message, response: type[R]):

@@ -6,9 +6,6 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from queue import SimpleQueue
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class Pool:
@@ -49,12 +46,12 @@ class Pool:
                 self._unfinished -= 1
 
 
-def in_thread(pool: Pool, function: Callable[[], T]) -> asyncio.Future[T]:
+def in_thread[T](pool: Pool, function: Callable[[], T]) -> asyncio.Future[T]:
     """Like `asyncio.to_thread`, in a thread of `pool`."""
     return asyncio.wrap_future(submit(pool, function))
 
 
-def submit(pool: Pool, function: Callable[[], T]) -> Future[T]:
+def submit[T](pool: Pool, function: Callable[[], T]) -> Future[T]:
     """Runs a function in a thread of `pool`, with the caller's context variables."""
     context = contextvars.copy_context()
     future: Future[T] = Future()

@@ -5,9 +5,8 @@ import random
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
-from typing import TypeAlias
 
-Duration: TypeAlias = timedelta | float | str
+Duration = timedelta | float | str
 """A `timedelta`, a number of seconds, or text such as `"500ms"` or `"1h30m"`."""
 
 _UNITS_S = {"ms": 0.001, "s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}

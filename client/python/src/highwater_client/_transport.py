@@ -4,7 +4,6 @@ import os
 import threading
 import time
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -29,12 +28,11 @@ _CHANNEL_OPTIONS = [
     ("grpc.use_local_subchannel_pool", 1),
 ]
 
-R = TypeVar("R", bound=Message)
 Metadata = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True)
-class Method(Generic[R]):
+class Method[R: Message]:
     name: str
     response: type[R]
     writes: bool = False
@@ -69,7 +67,7 @@ class Transport:
     def deadline(self) -> float:
         return time.monotonic() + self.settings.timeout_s
 
-    def call(
+    def call[R: Message](
         self, method: Method[R], request: Message, deadline: float | None = None, wait_s: float = 0
     ) -> R:
         """Retries until the deadline. `wait_s` is how long the broker may hold the request."""
@@ -90,7 +88,7 @@ class Transport:
                     timeout_s *= 2
             time.sleep(min(next(delays), left_s / 2))
 
-    def attempt(
+    def attempt[R: Message](
         self, method: Method[R], request: Message, timeout_s: float, metadata: Metadata = ()
     ) -> tuple[R, grpc.Call]:
         """Sends a request once. After a retriable error, the next one goes to another node."""
@@ -168,7 +166,7 @@ class Transport:
             return Node(address, grpc.secure_channel(address, credentials, _CHANNEL_OPTIONS))
         return Node(address, grpc.insecure_channel(address, _CHANNEL_OPTIONS))
 
-    def _send(
+    def _send[R: Message](
         self,
         node: Node,
         method: Method[R],

@@ -6,11 +6,12 @@ import inspect
 import logging
 import threading
 from abc import ABC, abstractmethod
+from annotationlib import Format
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Concatenate, NoReturn, ParamSpec, TypeVar, overload
+from typing import Any, Concatenate, NoReturn, overload
 
 from . import _middleware, _patching, _signals, _trace
 from . import _proto as pb
@@ -23,12 +24,6 @@ from ._requests import QueueRequests
 from ._session import Session, log_fatal, logger
 from ._threads import Pool, in_thread, submit
 from ._time import Duration, to_seconds
-
-E = TypeVar("E")
-P = ParamSpec("P")
-R = TypeVar("R")
-M = TypeVar("M", bound=_middleware.Middleware)
-A = TypeVar("A", bound=_middleware.AsyncMiddleware)
 
 _ACKNOWLEDGE = Outcome(pb.SETTLE_ACTION_ACKNOWLEDGE)
 _RELEASE_UNHANDLED = Outcome(pb.SETTLE_ACTION_RELEASE, delay_ms=5_000)
@@ -91,12 +86,12 @@ class _BaseWorker(ABC):
         self._start_error: Exception | None = None
 
     @overload
-    def on(
+    def on[E, **P, R](
         self, event: type[E], *, time_limit: Duration | None = None
     ) -> Callable[[Callable[Concatenate[E, P], R]], Callable[Concatenate[E, P], R]]: ...
 
     @overload
-    def on(
+    def on[**P, R](
         self, event: str, *, time_limit: Duration | None = None
     ) -> Callable[[Callable[P, R]], Callable[P, R]]: ...
 
@@ -116,16 +111,16 @@ class _BaseWorker(ABC):
         return partial(register, name, lambda job: job.parse(event))
 
     @overload
-    def otherwise(
+    def otherwise[R](
         self, handler: Callable[[Job], R], *, time_limit: Duration | None = None
     ) -> Callable[[Job], R]: ...
 
     @overload
-    def otherwise(
+    def otherwise[R](
         self, *, time_limit: Duration | None = None
     ) -> Callable[[Callable[[Job], R]], Callable[[Job], R]]: ...
 
-    def otherwise(
+    def otherwise[R](
         self, handler: Callable[[Job], R] | None = None, *, time_limit: Duration | None = None
     ) -> Callable[..., Any]:
         """Registers the handler of all other jobs, including those without a type."""
@@ -145,7 +140,7 @@ class _BaseWorker(ABC):
     @abstractmethod
     def _start(self, job: Job) -> None: ...
 
-    def _register(
+    def _register[**P, R](
         self,
         time_limit_s: float | None,
         name: str | None,
@@ -254,7 +249,7 @@ class _BaseWorker(ABC):
 class Worker(_BaseWorker):
     """Runs a queue's jobs in threads."""
 
-    def use(self, middleware: M) -> M:
+    def use[M: _middleware.Middleware](self, middleware: M) -> M:
         """Wraps every job in `middleware(job, call_next)`. The first one registered is outermost.
 
         `call_next()` decodes the event, runs the handler, and raises their exceptions. Returning
@@ -295,7 +290,7 @@ class Worker(_BaseWorker):
 class AsyncWorker(_BaseWorker):
     """Runs a queue's jobs as tasks of the current event loop, and plain functions in threads."""
 
-    def use(self, middleware: A) -> A:
+    def use[M: _middleware.AsyncMiddleware](self, middleware: M) -> M:
         """Like `Worker.use`, for an `async def` that awaits `call_next()`."""
         self._use(middleware, is_async=True)
         return middleware
@@ -382,7 +377,8 @@ def _to_time_limit_s(time_limit: Duration | None) -> float | None:
 
 def _accepts(function: Callable[..., object], count: int) -> bool:
     try:
-        inspect.signature(function).bind(*range(count))
+        # An annotation may name a class that is imported only for type checking.
+        inspect.signature(function, annotation_format=Format.FORWARDREF).bind(*range(count))
     except TypeError:
         return False
     return True

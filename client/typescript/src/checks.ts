@@ -1,6 +1,6 @@
 // Checks of arguments that the compiler cannot make, or does not make for JavaScript callers.
-import { inspect, types } from "node:util";
-import { invalid } from "./errors";
+import { inspect } from "node:util";
+import { invalid } from "./errors.ts";
 
 /** Node fires a timer with a longer delay at once. */
 export const TIMER_MS_MAX = 2 ** 31 - 1;
@@ -48,7 +48,6 @@ export function checkText(name: string, value: string): void {
 
 /** Describes anything that was thrown. */
 export function messageOf(thrown: unknown): string {
-  if (thrown instanceof Error || types.isNativeError(thrown))
-    return String(thrown.message || thrown.name);
+  if (thrown instanceof Error || Error.isError(thrown)) return String(thrown.message || thrown.name);
   return typeof thrown === "string" ? thrown : inspect(thrown);
 }

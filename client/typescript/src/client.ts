@@ -1,14 +1,14 @@
 // The client: publishing, scheduling, reading and declarations.
 import { setMaxListeners } from "node:events";
-import { checkInteger, checkKeys, checkPartition, checkText } from "./checks";
-import { Cluster } from "./cluster";
-import { type ClientOptions, resolveConfig } from "./config";
-import { declareQueue, declareTopic, type QueueOptions, type TopicOptions } from "./declarations";
-import { closed } from "./errors";
-import { type EncodedEvent, encodeEvent, type NewEvent } from "./events";
-import { type Conditions, type Fence, type Published, Publisher } from "./publisher";
-import { ReceivedEvent } from "./received";
-import { Routes } from "./routes";
+import { checkInteger, checkKeys, checkPartition, checkText } from "./checks.ts";
+import { Cluster } from "./cluster.ts";
+import { type ClientOptions, resolveConfig } from "./config.ts";
+import { declareQueue, declareTopic, type QueueOptions, type TopicOptions } from "./declarations.ts";
+import { closed } from "./errors.ts";
+import { type EncodedEvent, encodeEvent, type NewEvent } from "./events.ts";
+import { type Conditions, type Fence, type Published, Publisher } from "./publisher.ts";
+import { ReceivedEvent } from "./received.ts";
+import { Routes } from "./routes.ts";
 import {
   newRequestId,
   type RecurringOptions,
@@ -17,9 +17,9 @@ import {
   type ScheduleOptions,
   scheduleRequest,
   toSchedule,
-} from "./schedules";
-import { type SubscribeOptions, Subscription } from "./subscription";
-import { type Method, type Request, required, type Response, toNumber } from "./wire";
+} from "./schedules.ts";
+import { type SubscribeOptions, Subscription } from "./subscription.ts";
+import { type Method, type Request, required, type Response, toNumber } from "./wire.ts";
 
 const FETCH_WAIT_MS = 5000;
 

@@ -1,9 +1,9 @@
 // Retries and failover. Any node forwards a unary call, so the client uses one until it fails.
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
 import { setTimeout as sleep } from "node:timers/promises";
-import { messageOf } from "./checks";
-import type { Config, Tls } from "./config";
-import { Connection, requestHeaders, urlOf } from "./connection";
+import { messageOf } from "./checks.ts";
+import type { Config, Tls } from "./config.ts";
+import { Connection, requestHeaders, urlOf } from "./connection.ts";
 import {
   AuthenticationError,
   closed,
@@ -11,9 +11,9 @@ import {
   HighwaterError,
   UnavailableError,
   withWritten,
-} from "./errors";
-import type { GetMetadataResponse } from "./generated/protocol";
-import { ResponseStream } from "./stream";
+} from "./errors.ts";
+import type { GetMetadataResponse } from "./generated/protocol.ts";
+import { ResponseStream } from "./stream.ts";
 import {
   decodeResponse,
   encodeRequest,
@@ -21,7 +21,7 @@ import {
   type Request,
   required,
   type Response,
-} from "./wire";
+} from "./wire.ts";
 
 const ATTEMPT_MS = 5000;
 const ATTEMPT_MS_MAX = 60_000;

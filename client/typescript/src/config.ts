@@ -1,8 +1,8 @@
 // The client's options, and their defaults from the environment.
 import { readFileSync } from "node:fs";
 import { createSecureContext, type SecureContext } from "node:tls";
-import { checkInteger, checkKeys, checkText, messageOf, TIMER_MS_MAX } from "./checks";
-import { invalid } from "./errors";
+import { checkInteger, checkKeys, checkText, messageOf, TIMER_MS_MAX } from "./checks.ts";
+import { invalid } from "./errors.ts";
 
 const DEFAULT_PORT = 7420;
 /** How often a key file is read again, because identity providers renew tokens in place. */

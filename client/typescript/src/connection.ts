@@ -8,9 +8,9 @@
 import * as http2 from "node:http2";
 import * as net from "node:net";
 import * as tls from "node:tls";
-import type { Config } from "./config";
-import { UnavailableError } from "./errors";
-import { MESSAGE_BYTES_MAX, type Method, pathOf } from "./wire";
+import type { Config } from "./config.ts";
+import { UnavailableError } from "./errors.ts";
+import { MESSAGE_BYTES_MAX, type Method, pathOf } from "./wire.ts";
 
 const WINDOW_BYTES = 4 << 20;
 /** Node resets streams above this limit, and its default is less than one large event. */

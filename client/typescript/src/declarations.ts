@@ -2,19 +2,19 @@
 //
 // What exists as declared is verified without `admin`. Values that may still differ are compared in
 // the form that a dry run of the change returns.
-import { checkInteger, checkKeys } from "./checks";
-import type { Cluster } from "./cluster";
+import { checkInteger, checkKeys } from "./checks.ts";
+import type { Cluster } from "./cluster.ts";
 import {
   AlreadyExistsError,
   hasReason,
   invalid,
   NotFoundError,
   PermissionDeniedError,
-} from "./errors";
-import { covers } from "./filters";
-import type { Queue } from "./generated/protocol";
-import { isSame } from "./spelling";
-import { required } from "./wire";
+} from "./errors.ts";
+import { covers } from "./filters.ts";
+import type { Queue } from "./generated/protocol.ts";
+import { isSame } from "./spelling.ts";
+import { required } from "./wire.ts";
 
 /** From this feature level, a queue can hold jobs of earlier filters, which QueueService discards. */
 const KEPT_FILTERS_LEVEL = 8;

@@ -1,12 +1,12 @@
 // A worker's flow control: how many jobs it takes, when they start, and how it shuts down.
 import { setImmediate as nextIteration, setTimeout as sleep } from "node:timers/promises";
-import { HighwaterError, UnavailableError } from "./errors";
-import { SettleAction } from "./generated/protocol";
-import { toHealth, type WorkerHealth } from "./health";
-import { Job } from "./job";
-import { type Lock, Locks, type Outcome, RELEASE } from "./locks";
-import type { QueueSession } from "./session";
-import { required } from "./wire";
+import { HighwaterError, UnavailableError } from "./errors.ts";
+import { SettleAction } from "./generated/protocol.ts";
+import { toHealth, type WorkerHealth } from "./health.ts";
+import { Job } from "./job.ts";
+import { type Lock, Locks, type Outcome, RELEASE } from "./locks.ts";
+import type { QueueSession } from "./session.ts";
+import { required } from "./wire.ts";
 
 /** The worker prefetches as many jobs as it has started and finished in this time. */
 const PREFETCH_WINDOW_MS = 100;

@@ -3,10 +3,10 @@ import { isUtf8 } from "node:buffer";
 import { randomUUID } from "node:crypto";
 import { types } from "node:util";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
-import { checkInteger, checkKeys, checkPartition, checkText, messageOf } from "./checks";
-import { invalid } from "./errors";
-import { parseJson } from "./json";
-import { currentTrace } from "./trace";
+import { checkInteger, checkKeys, checkPartition, checkText, messageOf } from "./checks.ts";
+import { invalid } from "./errors.ts";
+import { parseJson } from "./json.ts";
+import { currentTrace } from "./trace.ts";
 
 /** What a CloudEvents string must not contain. */
 const FORBIDDEN = /[\p{Cc}\p{Noncharacter_Code_Point}]/gu;

@@ -1,6 +1,6 @@
 // What a worker reports to liveness and readiness probes.
-import { messageOf } from "./checks";
-import { HighwaterError } from "./errors";
+import { messageOf } from "./checks.ts";
+import { HighwaterError } from "./errors.ts";
 
 /** A worker's condition at one moment. */
 export interface WorkerHealth {

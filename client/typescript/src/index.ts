@@ -1,7 +1,7 @@
 // The public API. `highwater-client/testing` is the only other entry point.
-export { Client, type ReadOptions } from "./client";
-export type { ClientOptions } from "./config";
-export type { QueueOptions, TopicOptions } from "./declarations";
+export { Client, type ReadOptions } from "./client.ts";
+export type { ClientOptions } from "./config.ts";
+export type { QueueOptions, TopicOptions } from "./declarations.ts";
 export {
   AlreadyExistsError,
   AuthenticationError,
@@ -12,13 +12,13 @@ export {
   PermissionDeniedError,
   UnavailableError,
   WrongOffsetError,
-} from "./errors";
-export { defineEvent, type EventType, type EventTypeOptions, type NewEvent } from "./events";
-export type { WorkerHealth } from "./health";
-export { type Job, Postpone, Reject, Retry } from "./job";
-export type { Middleware } from "./middleware";
-export type { Conditions, Fence, Published } from "./publisher";
-export type { ReceivedEvent } from "./received";
-export type { RecurringOptions, Schedule, ScheduleOptions } from "./schedules";
-export type { SubscribeOptions, Subscription } from "./subscription";
-export { type Handler, type HandlerOptions, Worker, type WorkerOptions } from "./worker";
+} from "./errors.ts";
+export { defineEvent, type EventType, type EventTypeOptions, type NewEvent } from "./events.ts";
+export type { WorkerHealth } from "./health.ts";
+export { type Job, Postpone, Reject, Retry } from "./job.ts";
+export type { Middleware } from "./middleware.ts";
+export type { Conditions, Fence, Published } from "./publisher.ts";
+export type { ReceivedEvent } from "./received.ts";
+export type { RecurringOptions, Schedule, ScheduleOptions } from "./schedules.ts";
+export type { SubscribeOptions, Subscription } from "./subscription.ts";
+export { type Handler, type HandlerOptions, Worker, type WorkerOptions } from "./worker.ts";

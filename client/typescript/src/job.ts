@@ -1,10 +1,10 @@
 // What a handler receives, and what it can throw.
-import { checkKeys, toDelayMs } from "./checks";
-import { invalid } from "./errors";
-import type { QueueMessage } from "./generated/protocol";
-import type { Lock } from "./locks";
-import { ReceivedEvent } from "./received";
-import { required } from "./wire";
+import { checkKeys, toDelayMs } from "./checks.ts";
+import { invalid } from "./errors.ts";
+import type { QueueMessage } from "./generated/protocol.ts";
+import type { Lock } from "./locks.ts";
+import { ReceivedEvent } from "./received.ts";
+import { required } from "./wire.ts";
 
 const DELAY_MS_MAX = 12 * 60 * 60 * 1000;
 

@@ -1,17 +1,17 @@
 // Renews a worker's locks, and sends its outcomes in batches. A lock is renewed until the broker has
 // confirmed its outcome.
 import { setImmediate as nextIteration, setTimeout as sleep } from "node:timers/promises";
-import type { CallOptions } from "./cluster";
-import { HighwaterError, toError, UnavailableError } from "./errors";
+import type { CallOptions } from "./cluster.ts";
+import { HighwaterError, toError, UnavailableError } from "./errors.ts";
 import {
   type QueueReceipt,
   SettleAction,
   type Settlement,
   type SettlementFailure,
-} from "./generated/protocol";
-import type { QueueSession } from "./session";
-import { Standby } from "./standby";
-import { type Init, required } from "./wire";
+} from "./generated/protocol.ts";
+import type { QueueSession } from "./session.ts";
+import { Standby } from "./standby.ts";
+import { type Init, required } from "./wire.ts";
 
 const OUTCOMES_PER_REQUEST_MAX = 1000;
 const RESEND_DELAY_MS = 100;

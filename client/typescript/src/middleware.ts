@@ -8,8 +8,8 @@
 // return.
 import { setTimeout as sleep } from "node:timers/promises";
 import { types } from "node:util";
-import { invalid } from "./errors";
-import type { Job } from "./job";
+import { invalid } from "./errors.ts";
+import type { Job } from "./job.ts";
 
 const LATE_CALL_WAIT_MS = 1000;
 

@@ -1,4 +1,5 @@
-// Loads OpenTelemetry if it is installed. This file is CommonJS in both builds, for `require`.
+// Loads OpenTelemetry if it is installed. This file is CommonJS, because `await import` would keep
+// CommonJS programs from requiring the library, and bundlers do not follow `createRequire`.
 import type * as OpenTelemetry from "@opentelemetry/api";
 
 export function loadOpenTelemetry(): typeof OpenTelemetry | undefined {

@@ -2,8 +2,8 @@
 // each request has an idempotency key, which makes its retries safe.
 import { randomUUID } from "node:crypto";
 import { setImmediate as nextIteration } from "node:timers/promises";
-import { checkInteger, checkKeys, checkText } from "./checks";
-import type { Cluster } from "./cluster";
+import { checkInteger, checkKeys, checkText } from "./checks.ts";
+import type { Cluster } from "./cluster.ts";
 import {
   hasReason,
   HighwaterError,
@@ -11,10 +11,10 @@ import {
   InvalidRequestError,
   UnavailableError,
   withWritten,
-} from "./errors";
-import type { EncodedEvent } from "./events";
-import type { Route, Routes } from "./routes";
-import { required, toNumber } from "./wire";
+} from "./errors.ts";
+import type { EncodedEvent } from "./events.ts";
+import type { Route, Routes } from "./routes.ts";
+import { required, toNumber } from "./wire.ts";
 
 const BATCH_BYTES_MAX = 1 << 20;
 /** Above this size of unacknowledged events, further calls fail. */

@@ -1,10 +1,10 @@
 // Events that were read from a topic or a queue, in either CloudEvents mode or in none.
 import { isUtf8 } from "node:buffer";
-import { invalid } from "./errors";
-import { type EventType, validate } from "./events";
-import type { FetchedRecord } from "./generated/protocol";
-import { parseJson } from "./json";
-import { toNumber } from "./wire";
+import { invalid } from "./errors.ts";
+import { type EventType, validate } from "./events.ts";
+import type { FetchedRecord } from "./generated/protocol.ts";
+import { parseJson } from "./json.ts";
+import { toNumber } from "./wire.ts";
 
 /** The schema registry's wire format starts with a zero byte and a 32-bit ID. */
 const SCHEMA_ID_BYTES = 5;

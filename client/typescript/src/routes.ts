@@ -1,8 +1,8 @@
 // Selects partitions. If the broker did, a retry after partitions were added could go to one that
 // does not have its idempotency key.
 import { randomInt } from "node:crypto";
-import type { Cluster } from "./cluster";
-import { UnavailableError, WrongOffsetError } from "./errors";
+import type { Cluster } from "./cluster.ts";
+import { UnavailableError, WrongOffsetError } from "./errors.ts";
 
 const ROUTE_AGE_MS_MAX = 30_000;
 

@@ -1,11 +1,11 @@
 // The requests that create and cancel schedules.
 import { randomInt } from "node:crypto";
 import { types } from "node:util";
-import { checkInteger, checkKeys, checkText, toDelayMs } from "./checks";
-import { invalid } from "./errors";
-import { type EncodedEvent, randomId } from "./events";
-import type * as protocol from "./generated/protocol";
-import { type Request, toNumber } from "./wire";
+import { checkInteger, checkKeys, checkText, toDelayMs } from "./checks.ts";
+import { invalid } from "./errors.ts";
+import { type EncodedEvent, randomId } from "./events.ts";
+import type * as protocol from "./generated/protocol.ts";
+import { type Request, toNumber } from "./wire.ts";
 
 /** When to publish an event. A schedule with the same `id` is replaced; the default is random. */
 export type ScheduleOptions = { id?: string } & (

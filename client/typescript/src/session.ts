@@ -1,11 +1,11 @@
 // A worker's requests to its queue. They are retried for as long as the worker runs.
 import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
-import type { CallOptions, Cluster, Endpoint } from "./cluster";
-import { type HighwaterError, toError } from "./errors";
-import { covers } from "./filters";
-import type { Int64, QueueMessage, Settlement, SettlementFailure } from "./generated/protocol";
-import { encodeRequest, type Init, required, toNumber } from "./wire";
+import type { CallOptions, Cluster, Endpoint } from "./cluster.ts";
+import { type HighwaterError, toError } from "./errors.ts";
+import { covers } from "./filters.ts";
+import type { Int64, QueueMessage, Settlement, SettlementFailure } from "./generated/protocol.ts";
+import { encodeRequest, type Init, required, toNumber } from "./wire.ts";
 
 /**
  * Short, because a shutdown waits for the response: cancelling could strand locked jobs. It also

@@ -9,11 +9,11 @@ import {
   receiveMessageOnPort,
   Worker as Thread,
 } from "node:worker_threads";
-import { messageOf, TIMER_MS_MAX } from "./checks";
-import type { Endpoint } from "./cluster";
-import { HighwaterError } from "./errors";
-import type { SettlementFailure } from "./generated/protocol";
-import { decodeResponse } from "./wire";
+import { messageOf, TIMER_MS_MAX } from "./checks.ts";
+import type { Endpoint } from "./cluster.ts";
+import { HighwaterError } from "./errors.ts";
+import type { SettlementFailure } from "./generated/protocol.ts";
+import { decodeResponse } from "./wire.ts";
 
 /** Holds the renewals of all the locks that a worker can have. */
 const FRAME_BYTES_MAX = 1 << 20;

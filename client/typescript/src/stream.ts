@@ -3,8 +3,8 @@
 //
 // It has its own connection. A node serves 200 calls on each, so streams could block all other calls.
 import type { ClientHttp2Stream, IncomingHttpHeaders } from "node:http2";
-import type { Connection } from "./connection";
-import { Code } from "./errors";
+import type { Connection } from "./connection.ts";
+import { Code } from "./errors.ts";
 import {
   decodeMessage,
   decodeStatus,
@@ -12,7 +12,7 @@ import {
   type Method,
   PREFIX_BYTES,
   type Response,
-} from "./wire";
+} from "./wire.ts";
 
 export class ResponseStream<M extends Method> {
   readonly #connection: Connection;

@@ -1,13 +1,13 @@
 // Every event of a topic, from a stream that is resumed at its cursor on any node.
 import { setTimeout as sleep } from "node:timers/promises";
 import { types } from "node:util";
-import { checkKeys, checkText } from "./checks";
-import { backoffs, type CallOptions, type Cluster } from "./cluster";
-import { closed, hasReason, HighwaterError, invalid, UnavailableError } from "./errors";
-import type { pubsub_Delivery, pubsub_SubscribeResponse } from "./generated/protocol";
-import { ReceivedEvent } from "./received";
-import type { ResponseStream } from "./stream";
-import { required, toNumber } from "./wire";
+import { checkKeys, checkText } from "./checks.ts";
+import { backoffs, type CallOptions, type Cluster } from "./cluster.ts";
+import { closed, hasReason, HighwaterError, invalid, UnavailableError } from "./errors.ts";
+import type { pubsub_Delivery, pubsub_SubscribeResponse } from "./generated/protocol.ts";
+import { ReceivedEvent } from "./received.ts";
+import type { ResponseStream } from "./stream.ts";
+import { required, toNumber } from "./wire.ts";
 
 const SUBSCRIBE = "PubSubService/Subscribe";
 /** A node sends a response every 2 s. */

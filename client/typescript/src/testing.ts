@@ -6,8 +6,8 @@ import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Readable } from "node:stream";
-import { checkKeys } from "./checks";
-import { Client } from "./client";
+import { checkKeys } from "./checks.ts";
+import { Client } from "./client.ts";
 
 const START_TIMEOUT_MS = 60_000;
 const LOG_LENGTH_MAX = 64 << 10;

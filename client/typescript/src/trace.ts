@@ -1,6 +1,6 @@
 // Passes W3C trace context from a job to the events that its handler publishes.
 import { AsyncLocalStorage } from "node:async_hooks";
-import { loadOpenTelemetry } from "./opentelemetry.cjs";
+import { loadOpenTelemetry } from "./opentelemetry.cts";
 
 export interface TraceContext {
   traceparent?: string;

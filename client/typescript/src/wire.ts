@@ -1,10 +1,10 @@
 // Encodes gRPC's requests, and decodes its responses and statuses.
 import type { IncomingHttpHeaders } from "node:http2";
 import { unescape } from "node:querystring";
-import { Root, Writer } from "protobufjs/light";
-import { messageOf } from "./checks";
-import { Code, HighwaterError, invalid, InvalidRequestError, toError } from "./errors";
-import { descriptors, type Int64, type Methods, methods } from "./generated/protocol";
+import protobuf from "protobufjs/light.js";
+import { messageOf } from "./checks.ts";
+import { Code, HighwaterError, invalid, InvalidRequestError, toError } from "./errors.ts";
+import { descriptors, type Int64, type Methods, methods } from "./generated/protocol.ts";
 
 export const MESSAGE_BYTES_MAX = 24 << 20;
 /** A message follows a compression flag and its 32-bit length. */
@@ -20,7 +20,7 @@ export type Method = keyof Methods;
 export type Request<M extends Method> = Init<Methods[M][0]>;
 export type Response<M extends Method> = Methods[M][1];
 
-const protocol = Root.fromJSON(descriptors);
+const protocol = protobuf.Root.fromJSON(descriptors);
 
 // The parts of google.rpc that carry an error's reason.
 const richStatus = {
@@ -72,7 +72,7 @@ function malformed(cause?: unknown): HighwaterError {
 export function encodeRequest<M extends Method>(method: M, request: Request<M>): Buffer {
   let frame;
   try {
-    const afterPrefix = Writer.create().bool(false).fixed32(0);
+    const afterPrefix = protobuf.Writer.create().bool(false).fixed32(0);
     frame = protocol.lookupType(methods[method][0]).encode(request, afterPrefix).finish() as Buffer;
   } catch (error) {
     throw invalid(`an argument has the wrong type: ${messageOf(error)}`, error);

@@ -1,17 +1,17 @@
 // The worker: its handlers, the outcome of a job, and signals. `Dispatcher` decides when jobs run.
 import { types } from "node:util";
-import { checkInteger, checkKeys, checkText, messageOf, TIMER_MS_MAX } from "./checks";
-import type { Client } from "./client";
-import { Dispatcher } from "./dispatcher";
-import { hasReason, HighwaterError, invalid, InvalidRequestError } from "./errors";
-import { type EventType, validate } from "./events";
-import { SettleAction } from "./generated/protocol";
-import { toHealth, type WorkerHealth } from "./health";
-import { type Job, Postpone, Reject, Retry, unwrapAggregate } from "./job";
-import { ACKNOWLEDGE, type Outcome, RELEASE } from "./locks";
-import { Chain, type Middleware } from "./middleware";
-import { QueueSession } from "./session";
-import { withTrace } from "./trace";
+import { checkInteger, checkKeys, checkText, messageOf, TIMER_MS_MAX } from "./checks.ts";
+import type { Client } from "./client.ts";
+import { Dispatcher } from "./dispatcher.ts";
+import { hasReason, HighwaterError, invalid, InvalidRequestError } from "./errors.ts";
+import { type EventType, validate } from "./events.ts";
+import { SettleAction } from "./generated/protocol.ts";
+import { toHealth, type WorkerHealth } from "./health.ts";
+import { type Job, Postpone, Reject, Retry, unwrapAggregate } from "./job.ts";
+import { ACKNOWLEDGE, type Outcome, RELEASE } from "./locks.ts";
+import { Chain, type Middleware } from "./middleware.ts";
+import { QueueSession } from "./session.ts";
+import { withTrace } from "./trace.ts";
 
 /** With these limits, all of a worker's locks fit into one renewal. */
 const CONCURRENCY_MAX = 5000;
@@ -259,7 +259,7 @@ export class Worker {
       );
     };
     // A callback that throws or rejects must not cost a job its outcome.
-    new Promise((resolve) => resolve((this.#options.onError ?? log)(error, job))).catch(log);
+    Promise.try(this.#options.onError ?? log, error, job).catch(log);
   }
 }
 

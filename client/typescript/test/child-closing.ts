@@ -1,6 +1,6 @@
 // Closes clients as soon as one of their calls has returned, while others are in flight.
 import { Client } from "highwater-client";
-import { range, readAll } from "./support";
+import { range, readAll } from "./support.ts";
 
 async function main(servers: string, topic: string): Promise<void> {
   for (const round of range(100)) {

@@ -1,4 +1,4 @@
-// A worker process whose jobs end only after SIGTERM: node child-worker.js SERVERS QUEUE
+// A worker process whose jobs end only after SIGTERM: node child-worker.ts SERVERS QUEUE
 import { once } from "node:events";
 import { Client, Worker } from "highwater-client";
 

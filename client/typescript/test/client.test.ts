@@ -23,7 +23,7 @@ import {
   startProxy,
   texts,
   until,
-} from "./support";
+} from "./support.ts";
 
 describe("client", { concurrency: 4 }, () => {
   let broker: TestBroker;
@@ -302,8 +302,8 @@ describe("client", { concurrency: 4 }, () => {
     for (const options of [
       { timeoutMs: NaN },
       { apiKey: "a\nb" },
-      { caFile: __filename },
-      { apiKeyFile: __dirname },
+      { caFile: import.meta.filename },
+      { apiKeyFile: import.meta.dirname },
       { server: "a" },
     ]) {
       assert.throws(() => new Client(options), InvalidRequestError);
@@ -337,7 +337,7 @@ describe("client", { concurrency: 4 }, () => {
   test("closing a client right after a response does not corrupt the heap", async () => {
     await client.declareTopic("closed-early");
     await client.publish("closed-early", { value: "" });
-    await run(process.execPath, [`${__dirname}/child-closing.js`, broker.servers, "closed-early"], {
+    await run(process.execPath, [`${import.meta.dirname}/child-closing.ts`, broker.servers, "closed-early"], {
       // With these, glibc aborts soon after a double free.
       env: {
         ...process.env,
@@ -353,7 +353,7 @@ describe("client", { concurrency: 4 }, () => {
     assert.equal((await other.client.publish("created", { value: "" })).offset, 0);
     await other.stop();
     assert(!existsSync(other.dataDir));
-    await assert.rejects(startBroker({ program: `${__dirname}/missing` }), /HIGHWATER_BROKER/);
+    await assert.rejects(startBroker({ program: `${import.meta.dirname}/missing` }), /HIGHWATER_BROKER/);
     await assert.rejects(
       startBroker({ config: { "node.colour": "red" } }),
       /exited with code 2.*colour/s,

@@ -11,7 +11,7 @@ import {
   Worker,
 } from "highwater-client";
 import { startBroker } from "highwater-client/testing";
-import { cli, fillQueue, freeAddress, range, readAll, run, texts, until } from "./support";
+import { cli, fillQueue, freeAddress, range, readAll, run, texts, until } from "./support.ts";
 
 /** Starts one node for each configuration. */
 async function startCluster(...configs: Record<string, string>[]) {

@@ -3,9 +3,9 @@ import { test } from "node:test";
 import { format } from "node:util";
 import { Client, type QueueOptions, Worker } from "highwater-client";
 import { startBroker } from "highwater-client/testing";
-import { covers } from "../dist/filters";
-import { isSame } from "../dist/spelling";
-import { cli, until } from "./support";
+import { covers } from "../dist/filters.js";
+import { isSame } from "../dist/spelling.js";
+import { cli, until } from "./support.ts";
 
 const OLD = "type=a.v1";
 const NEW = "type=a.v1 OR type=a.v2";

@@ -3,7 +3,7 @@ import { after, before, describe, test } from "node:test";
 import { defineEvent, InvalidRequestError, type NewEvent } from "highwater-client";
 import { startBroker, type TestBroker } from "highwater-client/testing";
 import { z } from "zod";
-import { readAll } from "./support";
+import { readAll } from "./support.ts";
 
 describe("events", () => {
   let broker: TestBroker;

@@ -9,11 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { context, propagation, SpanKind, SpanStatusCode } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
-import {
-  BasicTracerProvider,
-  InMemorySpanExporter,
-  SimpleSpanProcessor,
-} from "@opentelemetry/sdk-trace-base";
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import {
   type Middleware,
   Postpone,
@@ -23,7 +19,7 @@ import {
   type WorkerOptions,
 } from "highwater-client";
 import { startBroker, type TestBroker } from "highwater-client/testing";
-import { cli, fillQueue, range, readAll, readFirst, until } from "./support";
+import { cli, fillQueue, range, readAll, readFirst, until } from "./support.ts";
 
 let broker: TestBroker;
 
@@ -208,8 +204,8 @@ describe("around a handler", { concurrency: true }, () => {
     context.setGlobalContextManager(new AsyncLocalStorageContextManager());
     propagation.setGlobalPropagator(new W3CTraceContextPropagator());
     const exporter = new InMemorySpanExporter();
-    const spanProcessors = [new SimpleSpanProcessor(exporter)];
-    const tracer = new BasicTracerProvider({ spanProcessors }).getTracer("test");
+    const spanProcessors = [new SimpleSpanProcessor({ exporter })];
+    const tracer = new TracerProvider({ spanProcessors }).getTracer("test");
     const worker = await newWorker("traced", 0, { concurrency: 1 });
     const traceId = "a".repeat(32);
     const parents = range(3).map((index) => String(index + 1).repeat(16));

@@ -1,9 +1,9 @@
 // Runs the seeds that it is sent, and replies with the report of each failure, or `undefined`.
 import { inspect } from "node:util";
 import { parentPort, workerData } from "node:worker_threads";
-import { check, Disturbance } from "./model/checker";
-import { type Addresses, Driver } from "./model/driver";
-import { generate } from "./model/scenario";
+import { check, Disturbance } from "./model/checker.ts";
+import { type Addresses, Driver } from "./model/driver.ts";
+import { generate } from "./model/scenario.ts";
 
 /** A disturbed run is repeated with longer locks. That escapes a busy machine, but not a bug. */
 const SLOWDOWNS = [1, 3, 9];

@@ -4,11 +4,10 @@
 // so a race may need several replays. client/python/tests/test_model.py is the same model.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { join } from "node:path";
 import { test } from "node:test";
 import { Worker as Thread } from "node:worker_threads";
 import { startBroker } from "highwater-client/testing";
-import { range } from "./support";
+import { range } from "./support.ts";
 
 const [FIRST = 0, END = 0] = (process.env.HIGHWATER_WORKER_SEEDS ?? "0..4").split("..").map(Number);
 /** Seeds mostly wait, but each has two threads that take time to start. */
@@ -22,7 +21,7 @@ test("worker_model", async () => {
   let next = FIRST;
   const runSeeds = async () => {
     // With an event loop of its own, a blocking handler delays no other seed.
-    const thread = new Thread(join(__dirname, "model-thread.js"), { workerData });
+    const thread = new Thread(new URL("model-thread.ts", import.meta.url), { workerData });
     while (next < END) {
       thread.postMessage(next++);
       const [report] = (await once(thread, "message")) as [string | undefined];

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, type HighwaterError, type Job, Worker } from "highwater-client";
 import { startBroker } from "highwater-client/testing";
-import { fillQueue, readFirst, startProxy, until } from "./support";
+import { fillQueue, readFirst, startProxy, until } from "./support.ts";
 
 function block(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);

@@ -6,7 +6,7 @@ import { after, before, describe, test } from "node:test";
 import { format } from "node:util";
 import { Client, defineEvent, NotFoundError, type ReceivedEvent } from "highwater-client";
 import { startBroker, type TestBroker } from "highwater-client/testing";
-import { cli, range, readAll, startProxy, until } from "./support";
+import { cli, range, readAll, startProxy, until } from "./support.ts";
 
 async function take(source: AsyncIterable<ReceivedEvent>, count: number) {
   const events = [];
@@ -126,7 +126,7 @@ describe("subscriptions", { concurrency: 4 }, () => {
   });
 
   test("subscribe tries every node for the service", async (t) => {
-    const server = http2.createServer().on("stream", (stream, headers) => {
+    const server = http2.createServer().on("stream", (stream: http2.ServerHttp2Stream, headers) => {
       const isKnown = headers[":path"]?.endsWith("GetMetadata");
       stream.on("error", () => undefined).respond({ "grpc-status": isKnown ? 0 : 12 });
       stream.resume().end(isKnown ? Buffer.alloc(5) : undefined);

@@ -31,14 +31,12 @@ export async function cli(servers: string, args: string[], input = ""): Promise<
   return (await running).stdout;
 }
 
-export async function readAll(
+export function readAll(
   client: Client,
   topic: string,
   options?: ReadOptions,
 ): Promise<ReceivedEvent[]> {
-  const events = [];
-  for await (const event of client.read(topic, options)) events.push(event);
-  return events;
+  return Array.fromAsync(client.read(topic, options));
 }
 
 /** Waits for the first `count` events of a topic. */
@@ -103,7 +101,7 @@ export async function startProxy(
   onRequest?: (headers: http2.IncomingHttpHeaders, stream: http2.ServerHttp2Stream) => void,
 ) {
   const upstream = http2.connect(`http://${target}`);
-  const server = http2.createServer().on("stream", (stream, headers) => {
+  const server = http2.createServer().on("stream", (stream: http2.ServerHttp2Stream, headers) => {
     onRequest?.(headers, stream);
     const call = upstream.request(headers).on("error", () => stream.destroy());
     stream.on("error", () => call.destroy()).pipe(call);

@@ -28,7 +28,7 @@ import {
   startProxy,
   texts,
   until,
-} from "./support";
+} from "./support.ts";
 
 const Placed = defineEvent("order.placed", {
   version: 2,
@@ -463,7 +463,7 @@ describe("worker", { concurrency: 6 }, () => {
   test("graceful_shutdown", async () => {
     await fillQueue(client, "graceful", 5);
     const exited = run(process.execPath, [
-      `${__dirname}/child-worker.js`,
+      `${import.meta.dirname}/child-worker.ts`,
       broker.servers,
       "graceful",
     ]);

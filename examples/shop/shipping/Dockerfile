@@ -1,5 +1,5 @@
 # The shop's shipping service. The build context is the repository's root.
-ARG NODE_IMAGE=node:22-bookworm-slim
+ARG NODE_IMAGE=node:26-trixie-slim
 
 FROM ${NODE_IMAGE} AS builder
 WORKDIR /src

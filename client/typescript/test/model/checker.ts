@@ -1,7 +1,7 @@
 // The oracle: checks the history of a run whose queue is drained.
 import { inspect, isDeepStrictEqual } from "node:util";
-import { type Attempt, type History, SCRIPTED } from "./history";
-import type { Scenario } from "./scenario";
+import { type Attempt, type History, SCRIPTED } from "./history.ts";
+import type { Scenario } from "./scenario.ts";
 
 /** The worker has broken a guarantee. */
 export class Violation extends Error {}

@@ -2,11 +2,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 import { Client, HighwaterError, Worker } from "highwater-client";
-import { readAll } from "../support";
-import { Disturbance, laneOf, Violation } from "./checker";
-import { Handlers, POLL_MS } from "./handlers";
-import { History } from "./history";
-import { LOCKS, type Scenario, type Task } from "./scenario";
+import { readAll } from "../support.ts";
+import { Disturbance, laneOf, Violation } from "./checker.ts";
+import { Handlers, POLL_MS } from "./handlers.ts";
+import { History } from "./history.ts";
+import { LOCKS, type Scenario, type Task } from "./scenario.ts";
 
 const TIMEOUT_MS = 60_000;
 const TYPE = "task.v1";
@@ -24,17 +24,20 @@ interface Instance {
 
 /** One run, with its own topic and queue called `name`. */
 export class Driver {
+  readonly broker: Addresses;
+  readonly name: string;
+  readonly scenario: Scenario;
+  readonly lockMs: number;
   readonly history = new History();
   readonly #client: Client;
   readonly #handlers: Handlers;
   readonly #instances: Instance[] = [];
 
-  constructor(
-    readonly broker: Addresses,
-    readonly name: string,
-    readonly scenario: Scenario,
-    readonly lockMs: number,
-  ) {
+  constructor(broker: Addresses, name: string, scenario: Scenario, lockMs: number) {
+    this.broker = broker;
+    this.name = name;
+    this.scenario = scenario;
+    this.lockMs = lockMs;
     this.#client = new Client({ servers: broker.servers, env: {} });
     this.#handlers = new Handlers(scenario, lockMs, this.history);
   }

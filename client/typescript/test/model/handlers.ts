@@ -3,21 +3,24 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { HighwaterError, type Job, Postpone, Reject, Retry } from "highwater-client";
-import { type Attempt, type History, SCRIPTED } from "./history";
-import { LOCKS, type Scenario, type Step, type Task } from "./scenario";
+import { type Attempt, type History, SCRIPTED } from "./history.ts";
+import { LOCKS, type Scenario, type Step, type Task } from "./scenario.ts";
 
 export const POLL_MS = 50;
 const CHILD_LIFETIME_S = 600;
 
 export class Handlers {
+  readonly scenario: Scenario;
+  readonly lockMs: number;
+  readonly history: History;
   areHangsReleased = false;
   readonly #attempts = new Map<Job | undefined, Attempt>();
 
-  constructor(
-    readonly scenario: Scenario,
-    readonly lockMs: number,
-    readonly history: History,
-  ) {}
+  constructor(scenario: Scenario, lockMs: number, history: History) {
+    this.scenario = scenario;
+    this.lockMs = lockMs;
+    this.history = history;
+  }
 
   async handle(worker: number, task: Task, job: Job): Promise<void> {
     const script = this.scenario.jobs[task.number]?.script ?? [];

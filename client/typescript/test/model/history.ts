@@ -1,5 +1,5 @@
 // What a run of the model has observed.
-import type { Step, Task } from "./scenario";
+import type { Step, Task } from "./scenario.ts";
 
 /** Starts every reason that a handler gives. */
 export const SCRIPTED = "scripted";

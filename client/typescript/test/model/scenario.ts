@@ -1,6 +1,6 @@
 // What a run of the model does, and how a seed selects it.
 import { createHash } from "node:crypto";
-import { range } from "../support";
+import { range } from "../support.ts";
 
 /** Durations, in locks. A slow handler that waits for all blocking ones stays below the time limit. */
 export const LOCKS = { slow: 1.2, block: 0.4, timeLimit: 3.5, overrun: 4, shutdown: 4, lockMax: 6 };
@@ -46,9 +46,12 @@ export interface Scenario {
 }
 
 class Random {
+  readonly seed: number;
   #draws = 0;
 
-  constructor(readonly seed: number) {}
+  constructor(seed: number) {
+    this.seed = seed;
+  }
 
   below(bound: number): number {
     const digest = createHash("sha256").update(`${this.seed}/${this.#draws++}`).digest();

@@ -37,9 +37,10 @@ async def copy(source: StreamReader, target: StreamWriter) -> None:
 
 
 def command(language: str, role: str) -> list[str]:
+    java = ["java", "--enable-native-access=ALL-UNNAMED", "-cp", f"{EXAMPLES}/java/target/*"]
     return {
         "go": [f"{EXAMPLES}/go/bin/{role}"],
-        "java": ["java", "-cp", f"{EXAMPLES}/java/target/*", f"example.{role.title()}"],
+        "java": [*java, f"example.{role.title()}"],
         "python": [sys.executable, f"{EXAMPLES}/python/{role}.py"],
     }[language]
 

@@ -2,6 +2,8 @@
 # A real Kafka on loopback, as one process or as a cluster, for comparisons. Sourced after lib.sh, never run.
 
 kafka_folder=${CARGO_TARGET_DIR:-$root/target}/kafka-server
+kafka_project=$root/scripts/kafka-server.d/pom.xml
+kafka_release=$(sed -n 's|.*<kafka.version>\(.*\)</kafka.version>|\1|p' "$kafka_project")
 kafka_java_options=()
 # In tests, a cluster's three JVMs share the machine and restart often.
 kafka_node_java_options=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC)
@@ -10,12 +12,8 @@ kafka_node_java_options=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC)
 kafka_port_offset=6
 declare -A kafka_node_pid=()
 
-# Fetches broker and tools from Maven, once. A caller that sets `kafka_release` must also set its own `kafka_folder`.
-install_kafka() {
-    command -v java >/dev/null || die "'java' is needed (Java 17)"
-    maven_dependencies "$kafka_folder" "$root/scripts/kafka-server.d/pom.xml" \
-        ${kafka_release:+"-Dkafka.version=$kafka_release"} || die "Maven failed"
-}
+# Fetches broker and tools from Maven, once.
+install_kafka() { maven_dependencies "$kafka_folder" "$kafka_project"; }
 
 # Becomes class $1 of Kafka with the arguments behind it: call it in a shell of its own.
 kafka_class() {

@@ -22,7 +22,6 @@ install_librdkafka() {
 
 install_java() {
     local folder=$chaos_installed/java
-    need javac default-jdk-headless
     need_kafka_java
     if ! cat "$chaos_sources"/*.java | cmp -s - "$folder/compiled.java"; then
         javac -cp "$kafka_java/lib/*" -d "$folder/classes" "$chaos_sources"/*.java

@@ -8,7 +8,7 @@ remove_pubsub_data() { rm -rf "$work"/nats-*/; }
 
 # Generates the stubs, and builds the Go driver as $1/driver.
 build_pubsub_driver() {
-    need go golang-go
+    need_go
     need protoc protobuf-compiler
     rm -rf "$1"
     mkdir -p "$1"

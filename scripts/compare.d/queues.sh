@@ -34,9 +34,6 @@ start_queue_broker() {
 
 compare_queues() {
     local sides=rabbitmq,nats,kafka-flush,kafka baseline='' install= options=()
-    # Share groups are a preview in Kafka 4.1.
-    local kafka_release=4.2.1
-    local kafka_folder=$kafka_folder-$kafka_release
     while [ $# -gt 0 ]; do
         case $1 in
         --sides) sides=${2:?--sides needs a list}; shift 2 ;;

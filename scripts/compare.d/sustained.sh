@@ -64,8 +64,7 @@ start_sustained_nats() {
 }
 
 compare_sustained() {
-    local kafka_release=4.2.1 argument plan server servers baseline cap_mib workers options=()
-    local kafka_folder=$kafka_folder-$kafka_release
+    local argument plan server servers baseline cap_mib workers options=()
     for argument in "$@"; do
         case $argument in -h | --help | --redraw) sustained "$@"; return ;; esac
     done

@@ -51,8 +51,6 @@ measure_outages() {
 # Measures cluster $1, or both in turn.
 compare_outages() {
     [[ $1 =~ ^(both|kafka|highwater)$ ]] || die "there is no cluster '$1'"
-    local kafka_release=4.2.1
-    local kafka_folder=$kafka_folder-$kafka_release
     at_exit+=(stop_processors)
     [ "$1" = highwater ] || measure_outages kafka "$(addresses "$kafka_port_offset")"
     [ "$1" = kafka ] || measure_outages highwater "$(addresses 3)"

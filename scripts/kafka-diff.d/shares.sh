@@ -3,9 +3,6 @@
 
 # Runs shares.py against the node and a Kafka on port $1, or its saved responses in KAFKA_ANSWERS.
 compare_shares() {
-    # Share groups are a preview in Kafka 4.1, without version 2 of their requests.
-    local kafka_release=4.2.1
-    local kafka_folder=$kafka_folder-$kafka_release
     install_kafka
     if [ -z "${KAFKA_ANSWERS:-}" ]; then
         rm -rf "$work/kafka"

@@ -1,5 +1,5 @@
 module highwater/kafka-client
 
-go 1.24
+go 1.27.0
 
-require github.com/twmb/franz-go v1.19.5
+require github.com/twmb/franz-go v1.22.6

@@ -4,7 +4,7 @@
   <artifactId>kafka-ecosystem-flink</artifactId>
   <version>1</version>
   <properties>
-    <flink.version>2.2.0</flink.version>
+    <flink.version>2.4.0</flink.version>
   </properties>
   <dependencies>
     <dependency>
@@ -25,7 +25,7 @@
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>1.7.36</version>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
 </project>

@@ -7,8 +7,8 @@
 # scripts/offline-image builds the same images from locally built binaries.
 #
 # Use no BuildKit syntax here: Compose 1.29 may use the classic builder (ADR 73).
-ARG BUILDER_IMAGE=rust:1.95.0-bookworm
-ARG RUNTIME_IMAGE=debian:bookworm-slim
+ARG BUILDER_IMAGE=rust:1.100.1-trixie
+ARG RUNTIME_IMAGE=debian:trixie-slim
 
 # The workspace with an empty file for each Cargo target, which stays the same when sources change.
 # broker/raft is kept whole, because the raft crate compiles against it.
@@ -31,7 +31,7 @@ RUN set -e; \
 
 FROM ${BUILDER_IMAGE} AS builder
 # Use the image's toolchain. Otherwise rustup downloads the development components in rust-toolchain.toml.
-ENV RUSTUP_TOOLCHAIN=1.95.0
+ENV RUSTUP_TOOLCHAIN=1.100.1
 ENV CARGO_INCREMENTAL=0
 # The Cargo profile, and the number of compiler processes. Fewer processes need less memory.
 ARG PROFILE=release

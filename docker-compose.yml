@@ -21,8 +21,8 @@ x-build: &build
   args:
     PROFILE: ${HIGHWATER_BUILD_PROFILE:-quick}
     JOBS: ${HIGHWATER_BUILD_JOBS:-default}
-    BUILDER_IMAGE: ${BUILDER_IMAGE:-rust:1.95.0-bookworm}
-    RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
+    BUILDER_IMAGE: ${BUILDER_IMAGE:-rust:1.100.1-trixie}
+    RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:trixie-slim}
 
 x-node: &node
   image: ${HIGHWATER_IMAGE:-highwater:local}
@@ -170,7 +170,7 @@ services:
       context: .
       dockerfile: examples/shop/shipping/Dockerfile
       args:
-        NODE_IMAGE: ${NODE_IMAGE:-node:22-bookworm-slim}
+        NODE_IMAGE: ${NODE_IMAGE:-node:26-trixie-slim}
     pull_policy: ${HIGHWATER_SHIPPING_PULL_POLICY:-build}
 
   shop-invoices:
@@ -180,7 +180,7 @@ services:
       context: .
       dockerfile: examples/shop/invoices/Dockerfile
       args:
-        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.13-slim-bookworm}
+        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.15-slim-trixie}
     pull_policy: ${HIGHWATER_INVOICES_PULL_POLICY:-build}
 
 volumes:

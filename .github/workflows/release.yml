@@ -12,14 +12,14 @@ jobs:
   build:
     strategy:
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        runner: [ubuntu-26.04, ubuntu-26.04-arm]
     runs-on: ${{ matrix.runner }}
-    # Programs linked on the runner itself would need a newer glibc than Debian 12 and RHEL 9 have.
-    container: rust:1.95.0-bookworm
+    # Programs linked on a newer system would need a newer glibc than Debian 12 and RHEL 9 have.
+    container: rust:1.100.1-bookworm
     # The profile-guided build compiles everything three times (ADR 120).
     timeout-minutes: 270
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       # The checkout belongs to the runner's user, and the container runs as root.
@@ -28,7 +28,7 @@ jobs:
       - run: rustup component add llvm-tools && scripts/dist/optimize
       - run: TAG="$GITHUB_REF_NAME" PROFILE=optimized scripts/dist/build
       - run: scripts/dist/check archive
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}
           path: target/dist
@@ -36,11 +36,11 @@ jobs:
 
   draft:
     needs: build
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           path: builds
       - name: Merge and verify the checksums

@@ -41,7 +41,7 @@ make_root() {
     done
     echo '127.0.0.1 localhost' >"$1/etc/hosts"
     for node in node{1,2,3}; do echo "$(address "$node") $node"; done >>"$1/etc/hosts"
-    [ "$deployment" != secure ] || cp -r certs "$1"
+    [ "$deployment" != secure ] || cp -R certs "$1"
 }
 
 in_container() {

@@ -13,7 +13,7 @@ write_stubs() {
 # Builds a copy of the examples with the commands of the guides.
 build_examples() {
     rm -rf "$clients/pubsub"
-    cp -r "$root/examples/pubsub" "$clients"
+    cp -R "$root/examples/pubsub" "$clients"
     go -C "$clients/pubsub/go" build -buildvcs=false -o bin/ ./... || die 'the Go examples do not build'
     mvn --quiet --batch-mode --file "$clients/pubsub/java/pom.xml" package || die 'the Java examples do not build'
     "$clients/python/bin/python" -m grpc_tools.protoc -I "$root/proto/protos/highwater/pubsub/v1" \
@@ -47,7 +47,7 @@ check_example_sources() {
     [ -z "$("$(go env GOROOT)/bin/gofmt" -l "$examples/go")" ] || die 'run gofmt -w examples/pubsub/go'
 
     mkdir -p "$fresh/examples"
-    cp -r "$examples" "$fresh/examples"
+    cp -R "$examples" "$fresh/examples"
     ln -s "$root/proto" "$fresh"
     write_stubs "$fresh"
     # The stubs name the version of protoc, which differs between machines.

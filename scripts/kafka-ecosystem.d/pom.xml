@@ -7,6 +7,12 @@
     <kafka.version>4.4.0</kafka.version>
   </properties>
   <dependencies>
+    <!-- First, so that Maven selects its slf4j-api: the older one of the others cannot load it. -->
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-simple</artifactId>
+      <version>2.0.20</version>
+    </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-streams</artifactId>
@@ -26,11 +32,6 @@
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-mirror</artifactId>
       <version>${kafka.version}</version>
-    </dependency>
-    <dependency>
-      <groupId>org.slf4j</groupId>
-      <artifactId>slf4j-simple</artifactId>
-      <version>2.0.20</version>
     </dependency>
   </dependencies>
 </project>

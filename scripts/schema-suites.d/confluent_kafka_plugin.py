@@ -1,10 +1,9 @@
-"""A pytest plugin that lets confluent-kafka's asynchronous tests use the registry at SR_URL too."""
+"""A pytest plugin that replaces trivup, which downloads and starts clusters.
 
-import importlib
-import os
+The suite's fixtures import it, but do not use it with BROKERS.
+"""
 
+import sys
+from unittest.mock import Mock
 
-def pytest_configure() -> None:
-    client = importlib.import_module("confluent_kafka.schema_registry").AsyncSchemaRegistryClient
-    fixture = importlib.import_module("tests.integration.cluster_fixture").ByoFixture
-    fixture.async_schema_registry = lambda self, conf=None: client({"url": os.environ["SR_URL"]})
+sys.modules["trivup.clusters.KafkaCluster"] = Mock()

@@ -36,6 +36,7 @@ async def registry_async_client(loop: object, registry_cluster: None) -> AsyncIt
 
 async def reset(client: Any) -> None:
     """Empties the registry, because Karapace starts a new one for each test."""
+    await client.delete("mode")
     await client.delete("config")
     versions = (await client.get("schemas?deleted=true")).json()
     # A schema has a higher ID than those that it refers to.

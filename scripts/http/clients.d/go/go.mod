@@ -1,6 +1,6 @@
 module highwater/http-clients
 
-go 1.23.0
+go 1.27.0
 
 require (
 	github.com/GIT_USER_ID/GIT_REPO_ID v0.0.0

@@ -12,7 +12,7 @@ source "$root/scripts/chaos.d/combined-mirrors.sh"
 # How long anything may take that has to happen eventually.
 deadline_s=${CHAOS_DEADLINE_S:-180}
 # The seed selects the release from which the step `upgrade` starts. The first has no tiered storage.
-upgrade_releases=(889f87c 3b6e29c 3631b1f)
+upgrade_releases=(889f87c 3b6e29c 3631b1f b7808c6e)
 workload_pid='' plan=() mounted=()
 
 # Whether the run can include the step $1.
@@ -109,7 +109,7 @@ equip_node() {
     mkdir -m 700 "$disk"
     truncate -s 2G "$disk.img"
     mkfs.ext4 -q -m 0 "$disk.img"
-    mount -o loop "$disk.img" "$disk" || skip 'the step fill_disk needs permission to mount a loop device'
+    mount -o loop "$disk.img" "$disk" || unsupported 'the step fill_disk needs permission to mount a loop device'
     mounted+=("$disk")
     rm "$disk.img"
     erase_disk "$node"

@@ -25,7 +25,7 @@ OFFSETS_RETENTION_MS = 3_153_600_000_000
 # Brokers run on a fixed date, because stored schedules become due and dead letters expire.
 DATE = "2026-12-31"
 # For data that was stored after that date.
-LATER_DATES = {"3631b1f": "2027-01-02"}
+LATER_DATES = {"3631b1f": "2027-01-02", "b7808c6e": "2027-01-07"}
 # The prefixes of the --listen flags, in the order of their ports.
 LISTENERS = ("", "internal-", "http-", "kafka-", "web-", "schema-")
 # The distance between the nodes' first ports. lib.sh has found those of three nodes to be free.
@@ -97,14 +97,18 @@ def start_broker(
 
 @contextmanager
 def running_cluster(binaries: Path, nodes: list[Path], port: int, *settings: str) -> Iterator[None]:
-    """Starts a broker on each directory, waits until all are ready, and kills them on exit."""
+    """Starts a broker on each directory, waits until all are ready, and kills them on exit.
+
+    In a cluster, each directory's name ends with its node's ID.
+    """
     ports = [port + index * PORTS_PER_NODE for index in range(len(nodes))]
     seeds = ",".join(f"127.0.0.1:{it + LISTENERS.index('internal-')}" for it in ports)
     brokers: list[subprocess.Popen[bytes]] = []
     try:
-        for node, (data, first_port) in enumerate(zip(nodes, ports, strict=True), start=1):
+        for data, first_port in zip(nodes, ports, strict=True):
             flags = [f"--set={it}" for it in settings]
             if len(nodes) > 1:
+                node = data.name[-1]
                 flags += [f"--node-id={node}", f"--rack=rack-{node}", f"--seeds={seeds}"]
             brokers.append(start_broker(binaries, data, first_port, flags))
         deadline = time.monotonic() + START_TIMEOUT_S
@@ -216,6 +220,12 @@ def short_hash(label: str, output: bytes) -> str:
     return f"{label} {sha256(output.decode())[:32]} {len(output.splitlines())}"
 
 
+def sorted_hash(cli: Cli, label: str, *consume_arguments: str) -> str:
+    """Hashes the events of several partitions, which arrive in any order."""
+    lines = cli.run("consume", *consume_arguments).splitlines(keepends=True)
+    return short_hash(label, b"".join(sorted(lines)))
+
+
 def drain_queue(cli: Cli, queue: str, count: int) -> bytes:
     """Finishes `count` jobs, and returns their values in numeric order, one on each line."""
     jobs = cli.run("consume", "--queue", queue, "-n", str(count), "--follow", "-f", "%v\n")
@@ -294,8 +304,7 @@ def read_3b6e29c(binaries: Path, stored: Path, port: int) -> Contents:
         found = {"topics": read_topics(cli), "groups": read_groups(cli)}
     # The second start reads what the first one wrote while it recovered.
     with running_cluster(binaries, [stored / "data"], port, *settings):
-        small = cli.run("consume", "small", "-f", "%p %o %k %v\n").splitlines(keepends=True)
-        hashes = [short_hash("data small", b"".join(sorted(small)))]
+        hashes = [sorted_hash(cli, "data small", "small", "-f", "%p %o %k %v\n")]
         hashes += hashes_of_3b6e29c(cli, "data")
         found |= read_work(cli) | {"mirrors": read_mirrors(cli)}
         found["publishing"] = {topic: cli.publish(topic) for topic in ("following", "promoted")}
@@ -311,8 +320,8 @@ def read_3b6e29c(binaries: Path, stored: Path, port: int) -> Contents:
     return found, hashes
 
 
-def hashes_of_3631b1f(cli: Cli, source: str) -> Iterator[str]:
-    for topic in ("archive", "jobs", "failed", "once"):
+def hashes_with_planes(cli: Cli, source: str, *topics: str) -> Iterator[str]:
+    for topic in topics:
         yield short_hash(f"{source} {topic}", cli.run("consume", topic, "-f", "%o %k %v\n"))
     planes = sorted(f"{it['key']} {it['value']}\n" for it in latest_by_key(cli.consume("planes")))
     yield short_hash(f"{source} newest planes", "".join(planes).encode())
@@ -336,6 +345,7 @@ def read_3631b1f(binaries: Path, stored: Path, port: int) -> Contents:
     cli = Cli(binaries, port)
     nodes = [stored / f"n{node}" for node in (1, 2, 3)]
     settings = (*store_settings(), "remote.url=s3://events/tiers")
+    topics = ("archive", "jobs", "failed", "once")
     with running_cluster(binaries, nodes, port, *settings):
         cli.run("cluster", "health", "--wait")
         found: dict[str, Any] = {"topics": read_topics(cli)}
@@ -345,16 +355,50 @@ def read_3631b1f(binaries: Path, stored: Path, port: int) -> Contents:
         found["repeated publish"] = repeat_publish(port)
         found["rules"] = cli.json("acl", "list")
         found["balancing"] = cli.json("cluster", "balance")["mode"]
-        small = cli.run("consume", "small", "-f", "%p %o %k %v\n").splitlines(keepends=True)
-        hashes = [short_hash("data small", b"".join(sorted(small)))]
-        hashes += hashes_of_3631b1f(cli, "data")
+        hashes = [sorted_hash(cli, "data small", "small", "-f", "%p %o %k %v\n")]
+        hashes += hashes_with_planes(cli, "data", *topics)
         found["refunds"] = read_refunds(cli)
     nodes = [stored / f"restored-{node}" for node in (1, 2, 3)]
     with running_cluster(binaries, nodes, port, *store_settings(), "remote.url=s3://events/new"):
         cli.run("cluster", "health", "--wait")
         cli.run("backup", "restore", str(stored / "backup"))
-        hashes += hashes_of_3631b1f(cli, "backup")
+        hashes += hashes_with_planes(cli, "backup", *topics)
         found["backup"] = {"refunds": read_refunds(cli)}
+    return found, hashes
+
+
+def hashes_of_b7808c6e(cli: Cli, source: str) -> Iterator[str]:
+    yield sorted_hash(cli, f"{source} flights", "flights", "-f", "%p %o %k %v\n")
+    yield from hashes_with_planes(cli, source, "jobs", "failed", "single")
+    unread = ("flights", "--group=reports", "--until=end", "-f", "%p %o\n")
+    yield sorted_hash(cli, f"{source} unread by reports", *unread)
+
+
+def read_billing(cli: Cli) -> list[int]:
+    return [int(job) for job in drain_queue(cli, "billing", 25).split()]
+
+
+def read_b7808c6e(binaries: Path, stored: Path, port: int) -> Contents:
+    """Reads a cluster with a replaced node, set-aside replicas and a salvaged gap, and its backup."""
+    cli = Cli(binaries, port)
+    nodes = [stored / f"n{node}" for node in (2, 3, 4)]
+    with running_cluster(binaries, nodes, port):
+        cli.run("cluster", "health", "--wait")
+        found: dict[str, Any] = {"topics": read_topics(cli), "groups": read_groups(cli)}
+    # The second start reads what the first one wrote while it recovered.
+    with running_cluster(binaries, nodes, port):
+        cli.run("cluster", "health", "--wait")
+        partitions = cli.json("topic", "describe", "flights")["partitions"]
+        found["replicas"] = sorted({node for it in partitions for node in it["replicas"]})
+        found["set aside"] = sorted(it.name for it in (stored / "n3/set-aside").iterdir())
+        hashes = [sorted_hash(cli, "data small", "small", "-f", "%p %o %k %v\n")]
+        hashes += hashes_of_b7808c6e(cli, "data")
+        found["billing"] = read_billing(cli)
+    with running_cluster(binaries, [stored / f"restored-{node}" for node in (1, 2, 3)], port):
+        cli.run("cluster", "health", "--wait")
+        cli.run("backup", "restore", str(stored / "backup"))
+        hashes += hashes_of_b7808c6e(cli, "backup")
+        found["backup"] = {"billing": read_billing(cli)}
     return found, hashes
 
 
@@ -392,8 +436,8 @@ def main() -> None:
     for name in [name for name in os.environ if name.startswith("HIGHWATER_")]:
         del os.environ[name]
     set_date_of_subprocesses(LATER_DATES.get(stored.name, DATE))
-    read = {"3b6e29c": read_3b6e29c, "3631b1f": read_3631b1f}.get(stored.name, read_without_bucket)
-    found, hashes = read(binaries, stored, port)
+    readers = {"3b6e29c": read_3b6e29c, "3631b1f": read_3631b1f, "b7808c6e": read_b7808c6e}
+    found, hashes = readers.get(stored.name, read_without_bucket)(binaries, stored, port)
     (stored / "hashes").write_text("".join(f"{line}\n" for line in hashes))
     print(json.dumps(found, indent=1, sort_keys=True))
 

@@ -275,6 +275,12 @@ async fn rolling_upgrade_from_3631b1f_loses_no_event() {
     upgrade_under_load("3631b1f").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released binaries"]
+async fn rolling_upgrade_from_b7808c6e_loses_no_event() {
+    upgrade_under_load("b7808c6e").await;
+}
+
 /// Starts three nodes of `release`, and upgrades, downgrades and upgrades them one at a time while
 /// a client publishes. Transactions that the release lacks must wait for finalization.
 async fn upgrade_under_load(release: &str) {

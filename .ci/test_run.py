@@ -94,6 +94,11 @@ class RunTest(unittest.TestCase):
         self.shell(".ci/run misspelt", 2)
         self.shell("CI_BASE=misspelt .ci/run", 2)
 
+    def test_missing_tool_fails_in_ci_but_an_unsupported_machine_does_not(self):
+        self.assertIn("1 passed, 1 failed, 0 skipped", self.shell("CI=true .ci/run first outside", 1))
+        self.define("step_outside() { unsupported 'not Linux'; }")
+        self.assertIn("1 passed, 0 failed, 1 skipped", self.shell("CI=true .ci/run first outside"))
+
     def test_filters_see_new_and_moved_files(self):
         self.assertIn("use: omitted", self.shell("CI_BASE=HEAD .ci/run"))
         self.assertIn("use passed", self.shell("touch src/new && CI_BASE=HEAD .ci/run"))

@@ -25,8 +25,11 @@ say() { printf '%s\n' "$*" >&2; }
 # Says what is wrong and ends; said once more below the logs that follow, where one looks first.
 die() { why=$*; say "error: $why"; exit 1; }
 
-# Ends with exit code 77, which means: not checked, and why.
-skip() { say "skipped: $*"; exit 77; }
+# Exits with 77, which means "not checked": the machine lacks something that cannot be installed,
+# such as an operating system or a privilege.
+unsupported() { say "skipped: $*"; exit 77; }
+# Reports a missing tool or input. CI installs everything, so there this is a failure.
+skip() { if [ "${CI:-}" = true ]; then die "$@"; else unsupported "$@"; fi; }
 
 # Runs apt-get if that may install something: in CI. Others are told what to install.
 apt() {
@@ -48,6 +51,8 @@ need_version() {
     printf '%s\n' "$2" "$found" | sort -VC || skip "install $1 $2 or later (found: ${found:-none})"
 }
 need_go() { need_version Go 1.27 go version; }
+need_node() { need_version Node.js 26 node --version; }
+need_python() { need_version Python 3.15 python3 --version; }
 need_java() { need_version JDK 25 javac --version; }
 need_maven() { need_java; need_version Maven 3.10 mvn --batch-mode --version; }
 
@@ -76,16 +81,12 @@ need_grpcurl() {
 
 # Creates or updates the virtual environment $1 with the requirements in file $2.
 python_environment() {
-    local pip=(python3 -m pip --python "$1/bin/python")
     if cmp -s "$2" "$1/requirements.txt"; then return; fi
-    need python3 python3
-    # Giving an environment its own pip takes seconds, so the machine's is used if it has `--python`.
-    if ! { python3 -m venv --without-pip "$1" && "${pip[@]}" --version; } >/dev/null 2>&1; then
-        python3 -m venv "$1" 2>/dev/null || { apt update && apt install -y python3-venv && python3 -m venv "$1"; } ||
-            skip 'cannot create a virtual environment: install the package python3-venv'
-        pip=("$1/bin/pip")
-    fi
-    "${pip[@]}" install --quiet --disable-pip-version-check -r "$2" || skip "cannot install $2"
+    need_python
+    # Giving an environment its own pip takes seconds.
+    python3 -m venv --clear --without-pip "$1"
+    python3 -m pip --python "$1/bin/python" install --quiet --disable-pip-version-check -r "$2" ||
+        skip "cannot install $2"
     cp "$2" "$1/requirements.txt"
 }
 
@@ -111,7 +112,7 @@ need_kafka_java() { maven_dependencies "$kafka_java" "$root/scripts/kafka-client
 node_environment() {
     node_tools=${CARGO_TARGET_DIR:-$root/target}/node
     if cmp -s "$root/.ci/package-lock.json" "$node_tools/installed.json"; then return; fi
-    need npm npm
+    need_node
     mkdir -p "$node_tools"
     cp "$root"/.ci/package{,-lock}.json "$node_tools"
     (cd "$node_tools" && npm ci --silent --ignore-scripts --no-audit --no-fund) || skip 'cannot install .ci/package.json'

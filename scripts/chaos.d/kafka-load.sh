@@ -40,7 +40,7 @@ set_java_command() {
 
 install_kafka_clients() {
     local name
-    need python3 python3
+    need_python
     for name in "${kafka_clients[@]}"; do "install_$name"; done
 }
 

@@ -59,7 +59,7 @@ need_store() {
     case $store in
     minio) need_minio ;;
     seaweedfs) need_seaweedfs ;;
-    object-lock | ceph | r2) need_minio && need python3 python3 ;;
+    object-lock | ceph | r2) need_minio && need_python ;;
     *) die 'usage: check [minio|seaweedfs|object-lock|ceph|r2]' ;;
     esac
 }

@@ -19,8 +19,10 @@ from spelling import Speller, damaged, text
 Message = dict[str, Any]
 
 # Valid schemas that Java rejects, by its error. It validates a default before the types are complete,
-# and cannot copy a property that is an integer of more than 64 bits.
-JAVA_ONLY_ERRORS = re.compile("Schema fields not set yet|Invalid default .*UnresolvedSchema|Can't set a property to null")
+# cannot copy a property that is an integer of more than 64 bits, and since 1.12.2 rejects {"type": NAME}.
+JAVA_ONLY_ERRORS = re.compile(
+    "Schema fields not set yet|Invalid default .*UnresolvedSchema|Can't set a property to null|MUST be a primitive type"
+)
 RULES = [
     "TYPE_MISMATCH",
     "NAME_MISMATCH",

@@ -46,7 +46,7 @@ class Speller:
             return [self.any_type(branch, namespace) for branch in this.inner]
         if this in self.defined and (this.kind == "record" or self.random.random() < 0.9):
             is_short = this.namespace == namespace and this.name != "map" and self.random.random() < 0.5
-            return self.wrapped(this.name if is_short else this.full_name)
+            return this.name if is_short else this.full_name
         members = {"type": this.kind, **this.attributes}
         if this.inner:
             members["items" if this.kind == "array" else "values"] = self.any_type(this.inner[0], namespace)
@@ -103,7 +103,7 @@ class Speller:
         return [{name: self.random.choice(values) for name, values in options.items()}] if all(options.values()) else []
 
     def wrapped(self, name: str) -> Any:
-        return {"type": name} if name != "map" and self.random.random() < 0.2 else name
+        return {"type": name} if self.random.random() < 0.2 else name
 
     def shuffled(self, members: dict[str, Any]) -> dict[str, Any]:
         return dict(self.random.sample(list(members.items()), len(members)))

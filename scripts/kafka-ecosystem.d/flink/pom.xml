@@ -4,7 +4,8 @@
   <artifactId>kafka-ecosystem-flink</artifactId>
   <version>1</version>
   <properties>
-    <flink.version>2.4.0</flink.version>
+    <!-- Maven cannot resolve several modules of 2.4.0. -->
+    <flink.version>2.3.0</flink.version>
   </properties>
   <dependencies>
     <!-- First, so that Maven selects its slf4j-api: the older one of the others cannot load it. -->

@@ -21,10 +21,18 @@ install_python_library() {
     pip_install "$library_python" --no-deps --force-reinstall "$library_wheel"
 }
 
+# Copies the libraries' sources from the tree $1 to the new directory $2, since other scripts may be
+# building them in the checkout.
+copy_libraries() {
+    rm -rf "$2"
+    mkdir "$2"
+    tar -C "$1" --exclude={node_modules,'*.tgz'} -c LICENSE proto/protos client/{python,typescript} | tar -C "$2" -x
+}
+
 # Runs `npm ci` in folder $1 if its lock file has changed.
 npm_install() {
     if cmp -s "$1/package-lock.json" "$1/node_modules/.installed.json"; then return; fi
-    need npm npm
+    need_node
     (cd "$1" && npm ci --silent --no-audit --no-fund) || skip "cannot install $1/package.json"
     cp "$1/package-lock.json" "$1/node_modules/.installed.json"
 }

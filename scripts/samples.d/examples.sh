@@ -13,25 +13,20 @@ write_stubs() {
 # Builds a copy of the examples with the commands of the guides.
 build_examples() {
     rm -rf "$clients/pubsub"
-    cp -R "$root/examples/pubsub" "$clients"
+    cp -R "$MANUAL/examples/pubsub" "$clients"
     go -C "$clients/pubsub/go" build -buildvcs=false -o bin/ ./... || die 'the Go examples do not build'
     mvn --quiet --batch-mode --file "$clients/pubsub/java/pom.xml" package || die 'the Java examples do not build'
-    "$clients/python/bin/python" -m grpc_tools.protoc -I "$root/proto/protos/highwater/pubsub/v1" \
+    "$clients/python/bin/python" -m grpc_tools.protoc -I "$MANUAL/proto/protos/highwater/pubsub/v1" \
         --{python,grpc_python}_out="$clients/pubsub/python" pubsub.proto || die 'cannot generate the Python stubs'
 }
 
 # Installs the Python and TypeScript libraries as their guides do, because samples have no network.
-# It builds a copy, since other scripts may be building them in the checkout.
 install_libraries() {
     local copy=$clients/checkout
-    rm -rf "$copy"
-    mkdir "$copy"
-    tar -C "$root" --exclude={node_modules,'*.tgz'} -c LICENSE proto/protos client/{python,typescript} | tar -C "$copy" -x
-    local pip=(python3 -m pip --python "$clients/python/bin/python")
-    [ ! -x "$clients/python/bin/pip" ] || pip=("$clients/python/bin/pip")
-    "${pip[@]}" install --quiet --disable-pip-version-check "$copy/client/python" \
+    copy_libraries "${LIBRARIES:-$root}" "$copy"
+    python3 -m pip --python "$clients/python/bin/python" install --quiet --disable-pip-version-check "$copy/client/python" \
         --requirement "$root/examples/pubsub/python/requirements.txt" \
-        --constraint "$copy/client/python/requirements-dev.txt" || die 'cannot install the Python library'
+        --constraint "$root/client/python/requirements-dev.txt" || die 'cannot install the Python library'
     local npm=(npm --loglevel error --no-audit --no-fund)
     (cd "$copy/client/typescript" && "${npm[@]}" ci && "${npm[@]}" pack &&
         cd "$clients/node" && "${npm[@]}" install --no-save "$copy"/client/typescript/*.tgz) >/dev/null ||

@@ -21,6 +21,7 @@ from pages import (
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
+MANUAL = Path(os.environ.get("MANUAL", ROOT))
 PAGE_TIMEOUT_S = 600
 MODES = ["background", "eventually", "fails", "interrupt"]
 
@@ -85,16 +86,16 @@ def step(number: int, sample: Sample) -> str:
 
 def runnable(page: str) -> tuple[list[Sample], list[str]]:
     """Returns the samples to run here, and a report line for each of the others."""
-    text = (ROOT / page).read_text()
+    text = (MANUAL / page).read_text()
     script = delegate(text)
-    if script and page not in (ROOT / script).read_text():
+    if script and page not in (MANUAL / script).read_text():
         raise SampleError(f"{page}: {script} does not read this page")
     samples, report = [], []
     for sample in parse(page, text):
         if reasons := sample.values("skip"):
             report.append(f"skipped   {sample.location}: {reasons[0]}")
         elif tests := sample.values("in"):
-            if not (ROOT / tests[0]).is_file() or not contains(ROOT / tests[0], sample):
+            if not (MANUAL / tests[0]).is_file() or not contains(MANUAL / tests[0], sample):
                 raise SampleError(f"{sample.location}: {tests[0]} does not contain this sample")
             if sample.values("file"):
                 samples.append(sample)
@@ -131,7 +132,7 @@ def run_session(samples: list[Sample], directory: Path, prelude: str) -> list[st
         status = subprocess.run(
             [*isolate, "bash", script],
             cwd=directory / "home",
-            env=environment | {"ROOT": str(ROOT), "SESSION": str(directory)},
+            env=environment | {"ROOT": str(ROOT), "MANUAL": str(MANUAL), "SESSION": str(directory)},
             stdin=subprocess.DEVNULL,
             timeout=PAGE_TIMEOUT_S,
             check=False,
@@ -150,7 +151,7 @@ def run_session(samples: list[Sample], directory: Path, prelude: str) -> list[st
 
 def check_page(page: str, samples: list[Sample], work: Path, should_update: bool) -> None:
     """Runs a page's samples, and compares or updates the output that it shows."""
-    text = (ROOT / page).read_text()
+    text = (MANUAL / page).read_text()
     prelude = "output_timeout_s=10\n" if should_update else ""
     if OWN_BROKERS not in text:
         prelude += "start_empty_broker\n"
@@ -161,7 +162,7 @@ def check_page(page: str, samples: list[Sample], work: Path, should_update: bool
         if not sample.expected().matches(output)
     ]
     if should_update:
-        (ROOT / page).write_text(with_outputs(text, different))
+        (MANUAL / page).write_text(with_outputs(text, different))
         for sample, _ in different:
             print(f"updated   {sample.location}")
     elif different:

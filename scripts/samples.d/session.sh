@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # The start of every session that run.py generates. It makes the working directory look like a built
-# checkout, and defines the ways to run the function `sample`. ROOT is the checkout, BIN holds the
-# binaries, CLIENTS and KAFKA_JARS the installed clients, and SESSION the expected and actual output.
+# checkout, and defines the ways to run the function `sample`. ROOT is the checkout, and MANUAL
+# the tree that has the page. BIN holds the binaries, CLIENTS and KAFKA_JARS the installed clients,
+# and SESSION the expected and actual output.
 set -emo pipefail
 ip link set lo up
 # A JVM would print JAVA_TOOL_OPTIONS.
@@ -13,7 +14,7 @@ export CURL_HOME=$SESSION PYTHONUNBUFFERED=1
 echo no-progress-meter >"$CURL_HOME/.curlrc"
 mkdir target
 ln -s "$BIN" target/quick
-ln -s "$ROOT"/{examples,proto,scripts} "$CLIENTS/node/node_modules" .
+ln -s "$MANUAL"/{examples,proto} "$ROOT/scripts" "$CLIENTS/node/node_modules" .
 
 output_timeout_s=90
 

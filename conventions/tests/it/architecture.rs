@@ -15,8 +15,6 @@ const LONG_FILES: &[(&str, &str)] = &[];
 /// The workspace crates that each crate may depend on. `client`, `cli` and the rest may use the
 /// broker only in their tests.
 const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
-    // A CI tool, in a separate workspace.
-    ("scripts/public-api.d", &[]),
     // For other programs and for tests: no shipped program compiles its stubs.
     ("proto", &["wire"]),
     ("proto/wire", &[]),

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 /// Large enough that the values of a batch never overlap, so no codec finds repetition.
 const POOL_BYTES: usize = 32 << 20;

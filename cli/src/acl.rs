@@ -98,7 +98,7 @@ pub(crate) fn grantee(name: &str) -> String {
 
 /// Returns the user name in a principal. A principal of another type is returned unchanged.
 pub(crate) fn user_of(principal: &str) -> &str {
-    principal.strip_prefix(USER_PREFIX).unwrap_or(principal)
+    principal.trim_prefix(USER_PREFIX)
 }
 
 /// Whether every broker version accepts `name` in `user add`. Rules can also refer to other names,

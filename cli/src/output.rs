@@ -138,7 +138,7 @@ fn table_within(columns: usize, headings: &[&str], mut rows: Vec<Vec<String>>) -
         *last = wrap_words(last, last_column_width).join("\n");
     }
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header(headings.iter().map(|text| text.to_uppercase()));
+    table.load_style(presets::NOTHING).set_header(headings.iter().map(|text| text.to_uppercase()));
     for row in rows {
         table.add_row(row);
     }

@@ -54,7 +54,7 @@ pub(crate) struct Profile {
 impl Profile {
     /// Overrides the TLS files with those given on the command line.
     pub(crate) fn with_tls(self, tls: args::Tls) -> Self {
-        let non_empty = |path: Option<PathBuf>| path.filter(|path| !path.as_os_str().is_empty());
+        let non_empty = |path: Option<PathBuf>| path.filter(|path| !path.is_empty());
         Self {
             ca_file: non_empty(tls.ca_file).or(self.ca_file),
             cert_file: non_empty(tls.cert_file).or(self.cert_file),

@@ -410,7 +410,7 @@ fn parse_servers(servers: &str) -> Result<(Scheme, Vec<String>), ConnectError> {
     };
     let list = typed::value(servers).trim_end_matches(|c: char| c == ',' || c.is_whitespace());
     if let Some(path) = list.strip_prefix(SOCKET_PREFIX) {
-        let path = path.strip_prefix("//").unwrap_or(path);
+        let path = path.trim_prefix("//");
         return match path.is_empty() {
             true => Err(invalid("specify the socket's path, for example unix:DIR/admin.sock")),
             false => Ok((Scheme::None, vec![format!("{SOCKET_PREFIX}{path}")])),

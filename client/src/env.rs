@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "this file is the seam that the lint protects")]
 
 use std::future::Future;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -9,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use highwater_transport::tasks::RepollOnce;
 use parking_lot::{Mutex, RwLock};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -49,14 +50,9 @@ struct RuntimeSlot {
 
 impl RuntimeSlot {
     fn new(runtime: Handle, generation: u64) -> Self {
-        struct SetOnDrop(Arc<AtomicBool>);
-        impl Drop for SetOnDrop {
-            fn drop(&mut self) {
-                self.0.store(true, Ordering::Release);
-            }
-        }
         let has_ended = Arc::new(AtomicBool::new(false));
-        let flag = SetOnDrop(Arc::clone(&has_ended));
+        let flag =
+            DropGuard::new(Arc::clone(&has_ended), |flag| flag.store(true, Ordering::Release));
         let (watch, dropped) = oneshot::channel::<()>();
         // The only sign of a runtime's shutdown is that it drops its tasks.
         runtime.spawn(async move {
@@ -74,7 +70,7 @@ impl RuntimeSlot {
 impl Env {
     /// Creates an environment on `runtime`. Without a seed, the operating system supplies one.
     pub(crate) fn new(runtime: Handle, seed: Option<u64>) -> Self {
-        let random = seed.map_or_else(SmallRng::from_os_rng, SmallRng::seed_from_u64);
+        let random = seed.map_or_else(rand::make_rng, SmallRng::seed_from_u64);
         Self {
             slot: Arc::new(RwLock::new(RuntimeSlot::new(runtime, 0))),
             random: Arc::new(Mutex::new(random)),

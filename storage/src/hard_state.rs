@@ -475,7 +475,9 @@ fn decode_record(bytes: &[u8], generation: u64) -> Option<Record> {
         return None;
     }
     let states = record[RECORD_HEADER_BYTES..]
-        .chunks_exact(STATE_BYTES)
+        .as_chunks::<STATE_BYTES>()
+        .0
+        .iter()
         .map(|state| {
             let (term, vote) = (u64_at(state, 8), u64_at(state, 16));
             (u64_at(state, 0), HardState { term, vote, commit: u64_at(state, 24) })

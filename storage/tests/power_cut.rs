@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use highwater_storage::{Disk, JournaledDisk, RealDisk};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
 const EXT4: &str = "mkfs.ext4 -q -b 4096";

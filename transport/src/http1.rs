@@ -16,8 +16,9 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, crypto};
+use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 
 /// Why a request has no response.
 #[derive(Debug, thiserror::Error)]
@@ -40,9 +41,16 @@ impl Error {
     }
 }
 
+/// Returns the cryptography for TLS. It is explicit, because rustls has no default in a program
+/// whose other dependencies enable a second provider.
+#[expect(deprecated, reason = "the post-quantum provider needs aws-lc, which deny.toml bans")]
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
+
 /// Returns a connector that trusts these CAs.
 pub fn tls_connector(roots: Arc<RootCertStore>) -> Result<TlsConnector, rustls::Error> {
-    let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(crypto_provider())
         .with_safe_default_protocol_versions()?;
     Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()).into())
 }

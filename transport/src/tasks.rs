@@ -75,7 +75,7 @@ impl Wake for WakeState {
         // Write even if the state is already `WOKEN`, so that the poller also sees the writes that
         // preceded this wake.
         let woken = |state| (state != IDLE).then_some(WOKEN);
-        if self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, woken) == Err(IDLE) {
+        if self.state.try_update(Ordering::AcqRel, Ordering::Acquire, woken) == Err(IDLE) {
             self.runtime.wake();
         }
     }

@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures::future::BoxFuture;
 use highwater_platform::process::time_since_boot;
 use highwater_transport::tasks::RepollOnce;
+use rand::Rng;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
 use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
 
@@ -169,7 +169,7 @@ pub fn memory_bytes() -> Option<u64> {
 
 /// Returns a random seed from the operating system.
 pub fn random_seed() -> u64 {
-    SmallRng::from_os_rng().next_u64()
+    rand::make_rng::<SmallRng>().next_u64()
 }
 
 #[cfg(test)]

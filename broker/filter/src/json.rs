@@ -52,7 +52,7 @@ impl Scalar {
 impl<'a> Node<'a> {
     /// Returns the root of a document, or `None` if `bytes` is not JSON.
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let json = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+        let json = bytes.trim_prefix("\u{feff}".as_bytes());
         let source = serde_json::from_slice::<&RawValue>(json).ok()?.get();
         Some(Self { source, start: bytes.len() - json.trim_ascii_start().len() })
     }
@@ -75,7 +75,7 @@ impl<'a> Node<'a> {
 
     /// Returns the content of a string, or the source of any other value.
     pub(super) fn text(self) -> Cow<'a, str> {
-        match self.source.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        match self.source.strip_circumfix('"', '"') {
             // Decoding fails for an unpaired surrogate.
             Some(content) if content.contains('\\') => {
                 serde_json::from_str(self.source).map_or(Cow::Borrowed(content), Cow::Owned)

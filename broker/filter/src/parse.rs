@@ -482,7 +482,7 @@ fn check_plain_word(word: &str) -> Result<&str, FilterError> {
     if field.starts_with(['(', '-']) {
         return fail(format!("{word}: parentheses and - are not supported; use OR, != or !~"));
     }
-    let name = name.strip_prefix("value.").unwrap_or(name);
+    let name = name.trim_prefix("value.");
     fail(format!(
         "{field} is not a field: use key, value, type, header.NAME or json.NAME, as in \
          json.{name}{rest}; {as_text}"

@@ -183,7 +183,7 @@ fn delivery_filter_selects_what_a_search_finds() {
         assert_eq!(filter.matches(event.key, headers.iter().copied()), expected, "{text}");
         assert_eq!(finds(text, ORDER), expected, "{text}");
         let equivalent = DeliveryFilter::equivalent_to(&Filter::parse(text).unwrap());
-        assert_eq!(equivalent, Some(filter).filter(|_| !text.contains("key")));
+        assert_eq!(equivalent, (!text.contains("key")).then_some(filter));
     }
     assert_eq!(DeliveryFilter::parse(" "), Ok(None));
     assert!(finds("type types", "two types"), "without an operator, it is a word");

@@ -89,7 +89,7 @@ impl Scaled {
     /// Reads a number, with or without quotes.
     pub(crate) fn read(value: &Json) -> Option<Self> {
         let (Json::Number(text) | Json::String(text)) = value else { return None };
-        let unsigned = text.strip_prefix('-').unwrap_or(text);
+        let unsigned = text.trim_prefix('-');
         let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
         let digits = [whole, fraction].concat();

@@ -10,6 +10,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use futures::StreamExt;
 use highwater_broker::config::Config;
 use highwater_client::{Auth, Client, NewTopic, Quota, Start, reason};
+use highwater_transport::http1::crypto_provider;
 use parking_lot::Mutex;
 use ring::rand::SystemRandom;
 use ring::signature::{Ed25519KeyPair, KeyPair};
@@ -19,7 +20,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tonic::Code;
@@ -60,7 +60,7 @@ impl Provider {
         let read = |path| std::fs::read(path).unwrap();
         let chain = vec![CertificateDer::from_pem_slice(&read(&issued.certificate)).unwrap()];
         let key = PrivateKeyDer::from_pem_slice(&read(&issued.key)).unwrap();
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ServerConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()
             .unwrap();
         let config = config.with_no_client_auth().with_single_cert(chain, key).unwrap();

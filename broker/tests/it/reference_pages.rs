@@ -47,7 +47,7 @@ fn check_page(file: &str, columns: &[&str], rows: impl IntoIterator<Item = Row>)
 
 /// Returns the prefixes that a line lists, if it marks a table.
 fn prefixes(line: &str) -> impl Iterator<Item = &str> {
-    let list = line.strip_prefix("<!-- generated:").and_then(|rest| rest.strip_suffix("-->"));
+    let list = line.strip_circumfix("<!-- generated:", "-->");
     list.unwrap_or_default().split_whitespace()
 }
 

@@ -25,7 +25,7 @@ impl Location {
     pub(crate) fn new(arguments: &BackupLocation) -> Result<Self, Failure> {
         let path = Path::new(&arguments.location);
         match local_paths::scheme(path) {
-            None if path.as_os_str().is_empty() => Err(Failure::usage("the location is empty")),
+            None if path.is_empty() => Err(Failure::usage("the location is empty")),
             None => Ok(Self::Directory(path.to_owned())),
             Some(scheme) if scheme.eq_ignore_ascii_case("s3") => {
                 Remote::open(&path.to_string_lossy(), arguments.store).map(Self::Bucket)

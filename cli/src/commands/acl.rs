@@ -173,7 +173,7 @@ pub(super) async fn explain(
     };
     let mut check = AclCheck::new(acl::grantee(user), operation, resource_type, name);
     check.host = host;
-    let names = groups.iter().map(|name| name.strip_prefix(acl::GROUP_PREFIX).unwrap_or(name));
+    let names = groups.iter().map(|name| name.trim_prefix(acl::GROUP_PREFIX));
     check.groups = names.map(str::to_owned).collect();
     let principals = check.groups.iter().map(|name| [acl::GROUP_PREFIX, name].concat());
     warn_of_ineffective_rules(session, admin, principals.chain([check.principal.clone()])).await;

@@ -141,7 +141,7 @@ fn view_with(profiles: &Profiles, name: &str, in_effect: Option<&Source>) -> Pro
 /// Makes the path of an admin socket absolute; network addresses stay as they are.
 fn absolute_socket(servers: String) -> String {
     let Some(path) = servers.strip_prefix("unix:") else { return servers };
-    format!("unix:{}", absolute_path(path.strip_prefix("//").unwrap_or(path).into()).display())
+    format!("unix:{}", absolute_path(path.trim_prefix("//").into()).display())
 }
 
 fn absolute(tls: Tls) -> Tls {
@@ -154,7 +154,7 @@ fn absolute(tls: Tls) -> Tls {
 
 fn absolute_path(path: PathBuf) -> PathBuf {
     // A path that starts with `~` does not depend on the working directory.
-    match path.starts_with("~") || path.as_os_str().is_empty() {
+    match path.starts_with("~") || path.is_empty() {
         true => path,
         false => std::path::absolute(&path).unwrap_or(path),
     }

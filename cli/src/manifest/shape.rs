@@ -153,7 +153,7 @@ fn check_not_null(value: Value) -> Result<(), String> {
 }
 
 fn check_pattern(text: &str) -> Result<(), String> {
-    if text.strip_suffix('*').unwrap_or(text).contains('*') {
+    if text.trim_suffix('*').contains('*') {
         return Err(format!("'{}' is not a valid pattern: '*' may only come last", excerpt(text)));
     }
     Ok(())
@@ -229,7 +229,7 @@ fn convert(node: &Node, line: usize, shape: Shape) -> Result<Value, Mistake> {
             word.map(|word| Value::from(*word)).ok_or_else(mismatch)
         }
         (Kind::Scalar { value, text }, Integer(min, max)) => {
-            let digits = text.strip_suffix(".0").unwrap_or(text).trim().replace('_', "");
+            let digits = text.trim_suffix(".0").trim().replace('_', "");
             match value.as_i64().or_else(|| digits.parse().ok()).ok_or_else(mismatch)? {
                 number if number < min => Err(mistake(format!("{number} must not be negative"))),
                 number if number > max => Err(mistake(format!("{number} is too large"))),

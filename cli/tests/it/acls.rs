@@ -7,7 +7,7 @@ use highwater_client::{
 };
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use crate::cluster::Cluster;
@@ -99,7 +99,7 @@ async fn fill(admin: &Admin, random: &mut SmallRng) {
     admin.add_user("idle", None, &[]).await.unwrap();
     for user in USERS {
         let count = random.random_range(0..4);
-        let may = PERMISSIONS.choose_multiple(random, count).map(|text| text.parse().unwrap());
+        let may = PERMISSIONS.sample(random, count).map(|text| text.parse().unwrap());
         admin.add_user(user, None, &may.collect::<Vec<Right>>()).await.unwrap();
     }
     let mut acls: Vec<Acl> = (0..random.random_range(0..150)).map(|_| random_acl(random)).collect();

@@ -38,7 +38,7 @@ impl QueueTable {
 
     /// Adds queues until there are at least `len`.
     pub(super) fn grow_to(&self, len: u32) {
-        for (chunk, number) in self.chunks.iter().zip(0..u32::BITS - len.leading_zeros()) {
+        for (chunk, number) in self.chunks.iter().zip(0..len.bit_width()) {
             chunk.get_or_init(|| (0..1_u32 << number).map(|_| Mutex::default()).collect());
         }
         self.len.fetch_max(len, Ordering::AcqRel);

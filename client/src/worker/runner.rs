@@ -2,6 +2,7 @@
 //! concurrency limit, circuit breaker and timeout; the inbox; statistics; and shutdown.
 
 use std::any::Any;
+use std::mem::DropGuard;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -256,14 +257,8 @@ impl<S: Send + Sync + 'static> Runner<S> {
 
     /// Awaits `future`, and counts the event as waiting in the statistics meanwhile.
     pub(super) async fn wait<F: Future>(&self, future: F) -> F::Output {
-        struct Waiting<'a>(&'a Mutex<WorkerStats>);
-        impl Drop for Waiting<'_> {
-            fn drop(&mut self) {
-                self.0.lock().waiting -= 1;
-            }
-        }
         self.stats.lock().waiting += 1;
-        let _waiting = Waiting(&self.stats);
+        let _waiting = DropGuard::new(&self.stats, |stats| stats.lock().waiting -= 1);
         future.await
     }
 }

@@ -39,7 +39,7 @@ impl<M: Clone + Send + Sync + 'static> Proxy<M> {
         let mut task = JoinSet::new();
         task.spawn(async move {
             let mut connections = JoinSet::new();
-            for turn in 0.. {
+            for turn in 0..=usize::MAX {
                 let (client, _) = listener.accept().await.expect("the proxy accepts");
                 while connections.try_join_next().is_some() {}
                 _ = client.set_nodelay(true);

@@ -7,7 +7,7 @@ use futures::StreamExt;
 use highwater_client::{ConsumeError, ConsumerBuilder, Event, Events, Start};
 use highwater_testing::until;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::fake::{ConsumeFault, Fake, TOPIC, soon};
 

@@ -11,7 +11,7 @@ use highwater_client::worker::{
 use highwater_client::{Client, NewTopic, Producer, Record, RetryPolicy, SendError, reason};
 use highwater_testing::{Broker, Cluster, CommitFault, FaultPoint, InjectedError, soon, until};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use highwater_client::{Ack, Acks, Client, Compression, Record, SendError, Ticket};
 use highwater_testing::until;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::fake::{Fake, ProduceFault, TOPIC, soon};
 

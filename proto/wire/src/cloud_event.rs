@@ -120,7 +120,7 @@ fn is_authority(text: &str) -> bool {
     let is_port = |port: &str| port.bytes().all(|it| it.is_ascii_digit());
     let host =
         address.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(address, |it| it.0);
-    let is_host = match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+    let is_host = match host.strip_circumfix('[', ']') {
         Some(literal) => literal.parse::<Ipv6Addr>().is_ok(),
         None => is_uri_part(host, ""),
     };

@@ -31,7 +31,7 @@ pub fn parse_in_zone(text: &str, now_ms: i64, zone_minutes: i64) -> Result<i64, 
         let time_ms = now_ms.checked_sub_unsigned(duration::parse_ms(ago)?);
         return time_ms.ok_or_else(|| invalid(text, "it is too long ago"));
     }
-    let number = text.strip_prefix('+').unwrap_or(text);
+    let number = text.trim_prefix('+');
     let (digits, fraction) = number.split_once('.').unwrap_or((number, "0"));
     if !is_digits(digits) || !is_digits(fraction) {
         return calendar::parse(text, zone_minutes);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 pub fn value(text: &str) -> &str {
     let text = text.trim();
     let quoted = ['"', '\''].into_iter().find_map(|quote| {
-        text.strip_prefix(quote)?.strip_suffix(quote).filter(|inside| !inside.contains(quote))
+        text.strip_circumfix(quote, quote).filter(|inside| !inside.contains(quote))
     });
     quoted.unwrap_or(text)
 }
@@ -54,7 +54,7 @@ pub fn text(content: &[u8]) -> Result<String, String> {
         [0xfe, 0xff, rest @ ..] => return utf16(rest, u16::from_be_bytes),
         _ => {}
     }
-    let bytes = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
+    let bytes = content.trim_prefix(b"\xef\xbb\xbf");
     if bytes.contains(&0) {
         let message = "is not text: if it is UTF-16, save it with a byte order mark, or as UTF-8";
         return Err(message.to_owned());

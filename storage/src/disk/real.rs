@@ -186,7 +186,7 @@ fn open_dir(dir: &Path) -> io::Result<File> {
 
 /// Replaces the empty path with the working directory.
 fn or_working_dir(dir: &Path) -> &Path {
-    if dir.as_os_str().is_empty() { Path::new(".") } else { dir }
+    if dir.is_empty() { Path::new(".") } else { dir }
 }
 
 impl Default for RealDisk {

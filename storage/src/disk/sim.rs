@@ -454,7 +454,7 @@ fn is_child(path: &str, prefix: &str) -> bool {
 
 /// Returns whether `dir` is the root or the working directory, which always exist.
 fn is_root(dir: &Path) -> bool {
-    dir.as_os_str().is_empty() || dir == Path::new(".") || dir.parent().is_none()
+    dir.is_empty() || dir == Path::new(".") || dir.parent().is_none()
 }
 
 impl Disk for SimDisk {

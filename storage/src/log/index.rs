@@ -49,12 +49,14 @@ fn decode(body: &[u8], header: &SegmentHeader) -> Option<Scan> {
         return None;
     }
     scan.points.points = rest
-        .chunks_exact(4)
-        .map(|words| SparsePoint {
-            position: words[0],
-            index: words[1],
-            base_offset: words[2],
-            max_timestamp_before_ms: words[3].cast_signed(),
+        .as_chunks()
+        .0
+        .iter()
+        .map(|&[position, index, base_offset, max_timestamp_before_ms]| SparsePoint {
+            position,
+            index,
+            base_offset,
+            max_timestamp_before_ms: max_timestamp_before_ms.cast_signed(),
         })
         .collect();
     // Validate the positions despite the checksum, so that they cannot misdirect a read.
@@ -110,8 +112,10 @@ pub(super) fn decode_scan(words: &mut &[u64], header: &SegmentHeader) -> Option<
     // The file is written only once the whole segment is durable.
     scan.recorded_durable_index = scan.info.end_index.saturating_sub(1);
     scan.epochs = epochs
-        .chunks_exact(3)
-        .map(|words| Epoch { term: words[0], first_index: words[1], base_offset: words[2] })
+        .as_chunks()
+        .0
+        .iter()
+        .map(|&[term, first_index, base_offset]| Epoch { term, first_index, base_offset })
         .collect();
     matches_header.then_some((scan, fixed[10]))
 }
@@ -123,9 +127,5 @@ pub(super) fn words_to_bytes(words: &[u64]) -> Vec<u8> {
 
 /// Decodes little-endian words.
 pub(super) fn bytes_to_words(body: &[u8]) -> Vec<u64> {
-    body.chunks_exact(8).map(word).collect()
-}
-
-fn word(bytes: &[u8]) -> u64 {
-    bytes.first_chunk().map_or(0, |chunk| u64::from_le_bytes(*chunk))
+    body.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect()
 }

@@ -28,7 +28,7 @@ impl RecycledFiles {
 
     fn take(&self, bytes: u64) -> Option<Permit> {
         let subtract = |free: u64| free.checked_sub(bytes);
-        self.free_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, subtract).ok()?;
+        self.free_bytes.try_update(Ordering::AcqRel, Ordering::Acquire, subtract).ok()?;
         Some(Permit { free_bytes: Arc::clone(&self.free_bytes), bytes })
     }
 }

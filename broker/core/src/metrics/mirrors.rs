@@ -9,11 +9,10 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use super::Metrics;
-use super::names::EscapedLabel;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct MirrorLabels {
-    mirror: EscapedLabel,
+    mirror: String,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +47,7 @@ impl Metrics {
         age: Option<Duration>,
         is_degraded: Option<bool>,
     ) {
-        let labels = MirrorLabels { mirror: EscapedLabel(mirror.to_owned()) };
+        let labels = MirrorLabels { mirror: mirror.to_owned() };
         let MirrorSeries { recovery_point_age, degraded } = &self.mirrors;
         match age {
             Some(age) => _ = recovery_point_age.get_or_create(&labels).set(age.as_secs_f64()),

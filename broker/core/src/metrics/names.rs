@@ -1,14 +1,13 @@
-//! Per-topic and per-group series, with bounded cardinality and escaped labels. Callers cache their
+//! Per-topic and per-group series, with bounded cardinality. Callers cache their
 //! counter handles, so the hot path takes no lock.
 
 use std::cmp::Reverse;
-use std::fmt::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use litemap::LiteMap;
 use parking_lot::Mutex;
-use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
+use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -28,31 +27,15 @@ pub(super) const OTHER: &str = "other";
 /// threshold of the alert, which needs the group's history.
 const FAR_BEHIND_SECONDS: f64 = 60.0;
 
-/// A label value that is escaped when encoded, because the names of groups and transactions may
-/// contain quotes and backslashes.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct EscapedLabel(pub(super) String);
-
-impl EncodeLabelValue for EscapedLabel {
-    fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> Result<(), fmt::Error> {
-        self.0.chars().try_for_each(|c| match c {
-            '\\' => encoder.write_str("\\\\"),
-            '"' => encoder.write_str("\\\""),
-            '\n' => encoder.write_str("\\n"),
-            c => encoder.write_char(c),
-        })
-    }
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(super) struct TopicLabels {
-    pub(super) topic: EscapedLabel,
+    pub(super) topic: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct GroupLabels {
-    group: EscapedLabel,
-    topic: EscapedLabel,
+    group: String,
+    topic: String,
 }
 
 /// The bytes produced to and fetched from a topic on this node.
@@ -140,7 +123,7 @@ impl TopicSeries {
         for (name, traffic) in
             by_name.iter().map(|(name, traffic)| (name.as_str(), traffic)).chain(overflow)
         {
-            let labels = TopicLabels { topic: EscapedLabel(name.to_owned()) };
+            let labels = TopicLabels { topic: name.to_owned() };
             produced.get_or_create(&labels).inc_by(traffic.produced.get());
             fetched.get_or_create(&labels).inc_by(traffic.fetched.get());
         }
@@ -186,10 +169,7 @@ fn register_lags(registry: &mut Registry, lags: &[GroupLag]) {
     let records = Family::<GroupLabels, Gauge>::default();
     let seconds = Family::<GroupLabels, Gauge<f64, AtomicU64>>::default();
     for lag in lags {
-        let labels = GroupLabels {
-            group: EscapedLabel(lag.group.clone()),
-            topic: EscapedLabel(lag.topic.clone()),
-        };
+        let labels = GroupLabels { group: lag.group.clone(), topic: lag.topic.clone() };
         records.get_or_create(&labels).set(gauge_value(lag.records));
         if let Some(age) = lag.seconds {
             seconds.get_or_create(&labels).set(age);
@@ -211,11 +191,11 @@ fn register_lags(registry: &mut Registry, lags: &[GroupLag]) {
 }
 
 fn label(((group, topic), count): ((String, String), u64)) -> (GroupLabels, u64) {
-    (GroupLabels { group: EscapedLabel(group), topic: EscapedLabel(topic) }, count)
+    (GroupLabels { group, topic }, count)
 }
 
 fn group_gauges(counts: &[(GroupLabels, u64)], series_max: usize) -> Family<GroupLabels, Gauge> {
-    let other = || EscapedLabel(OTHER.to_owned());
+    let other = || OTHER.to_owned();
     let overflow = GroupLabels { group: other(), topic: other() };
     let gauges = Family::<GroupLabels, Gauge>::default();
     for (index, (labels, count)) in counts.iter().enumerate() {

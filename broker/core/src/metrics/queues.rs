@@ -13,17 +13,17 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use super::compact::OwnSeries;
-use super::names::{EscapedLabel, OTHER};
+use super::names::OTHER;
 use super::{Metrics, OutcomeLabels, gauge_value};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct QueueLabels {
-    queue: EscapedLabel,
+    queue: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct StateLabels {
-    queue: EscapedLabel,
+    queue: String,
     state: &'static str,
 }
 
@@ -90,7 +90,7 @@ impl QueueSeries {
         for (index, figures) in self.figures.lock().iter().enumerate() {
             let is_named = own.map_or(index < queues_max, |own| own.has_queue(&figures.queue));
             let name = if is_named { figures.queue.as_str() } else { OTHER };
-            let queue = || EscapedLabel(name.to_owned());
+            let queue = || name.to_owned();
             let add = |family: &Family<StateLabels, Gauge>, state, value| {
                 let labels = StateLabels { queue: queue(), state };
                 family.get_or_create(&labels).inc_by(gauge_value(value));

@@ -41,7 +41,7 @@ impl<L: Clone + Eq + Hash, M, C: MetricConstructor<M>> BoundedFamily<L, M, C> {
             return update(&metric);
         }
         let take_one = |room: usize| room.checked_sub(1);
-        let fits = self.room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one).is_ok();
+        let fits = self.room.try_update(Ordering::Relaxed, Ordering::Relaxed, take_one).is_ok();
         update(&self.family.get_or_create(if fits { labels } else { overflow }));
     }
 }

@@ -11,7 +11,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::names::{EscapedLabel, OTHER, TopicLabels};
+use super::names::{OTHER, TopicLabels};
 use super::{Metrics, OutcomeLabels, gauge_value};
 
 /// How many of the oldest open transactions get a series. Some applications use a new name for
@@ -20,7 +20,7 @@ const NAMED_MAX: usize = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct TransactionLabels {
-    transaction: EscapedLabel,
+    transaction: String,
 }
 
 /// The values that are read at scrape time. They are not in [`ScrapeFigures`](super::ScrapeFigures),
@@ -68,7 +68,7 @@ impl TransactionSeries {
         );
         let ages = Family::<TransactionLabels, Gauge<f64, AtomicU64>>::default();
         for (name, age) in figures.open.iter().take(NAMED_MAX) {
-            let labels = TransactionLabels { transaction: EscapedLabel(name.clone()) };
+            let labels = TransactionLabels { transaction: name.clone() };
             ages.get_or_create(&labels).set(age.as_secs_f64());
         }
         registry.register(
@@ -79,7 +79,7 @@ impl TransactionSeries {
         let unstable = Family::<TopicLabels, Gauge>::default();
         for (index, (topic, offsets)) in figures.unstable_offsets.iter().enumerate() {
             let topic = if index < topics_max { topic.as_str() } else { OTHER };
-            let labels = TopicLabels { topic: EscapedLabel(topic.to_owned()) };
+            let labels = TopicLabels { topic: topic.to_owned() };
             unstable.get_or_create(&labels).inc_by(gauge_value(*offsets));
         }
         registry.register(

@@ -111,13 +111,13 @@ struct WeightedHistogram(Arc<Mutex<Observations>>);
 #[derive(Clone, Debug)]
 struct Observations {
     sum: f64,
-    /// Upper bounds and counts. The encoder writes `f64::MAX` as `+Inf`.
+    /// Upper bounds and counts.
     buckets: Vec<(f64, u64)>,
 }
 
 impl WeightedHistogram {
     fn new(bounds: impl Iterator<Item = f64>) -> Self {
-        let buckets = bounds.chain([f64::MAX]).map(|bound| (bound, 0)).collect();
+        let buckets = bounds.chain([f64::INFINITY]).map(|bound| (bound, 0)).collect();
         Self(Arc::new(Mutex::new(Observations { sum: 0.0, buckets })))
     }
 

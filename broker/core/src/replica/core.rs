@@ -85,7 +85,7 @@ use highwater_wire::feature_level;
 use highwater_wire::internal::{AppendedAck, Quiesce, ReplicaCheckpoint, ReplicaState};
 use raft::eraftpb::{Message, MessageType};
 use raft::{RawNode, StateRole};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 pub use conditions::Expectations;

@@ -39,7 +39,7 @@ pub(super) fn translate(text: &str) -> Result<String, BrokerError> {
     if text.to_ascii_uppercase().contains(" L-") {
         return Err(error(text, "a day before the last (L-N) is not supported, only L and LW"));
     }
-    let inner = text.strip_prefix("cron(").and_then(|rest| rest.strip_suffix(')')).unwrap_or(text);
+    let inner = text.strip_circumfix("cron(", ')').unwrap_or(text);
     let mut fields: Vec<String> = inner.split_whitespace().map(str::to_owned).collect();
     // Quartz and EventBridge need `?` in one day field, which shows that the last field is the year.
     if let [_, _, day, _, weekday, year] | [_, _, _, day, _, weekday, year] = &mut fields[..]

@@ -31,7 +31,7 @@ use highwater_wire::schedule::{generated_id, series_of};
 use highwater_wire::v1;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 pub use self::declaration::Declaration;
 pub use self::routing::ScheduleError;

@@ -8,7 +8,7 @@ use highwater_wire::schema::{LATEST_VERSION, SchemaKey};
 use highwater_wire::v1::CompatibilityLevel as Level;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::registry::Registry;
 use super::testing::{Fixture, Shape, register_request};

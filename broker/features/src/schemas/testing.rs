@@ -3,7 +3,7 @@
 use highwater_wire::internal::call_schema_registry_request::Request;
 use highwater_wire::internal::{CallSchemaRegistryResponse, SchemaRecord};
 use highwater_wire::v1::{self, CompatibilityLevel as Level};
-use rand::Rng;
+use rand::RngExt;
 use serde_json::json;
 
 use super::ImportSource;
@@ -23,7 +23,7 @@ pub(super) struct Shape {
 }
 
 impl Shape {
-    pub(super) fn random(random: &mut impl Rng) -> Self {
+    pub(super) fn random(random: &mut impl RngExt) -> Self {
         let present = random.random_range(0..1 << FIELDS);
         let with_default = present & (random.random::<u8>() | random.random::<u8>());
         Self { present, with_default, revision: random.random_range(0..4) }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use highwater_remote::format::partition_directory;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use highwater_remote::{ErrorKind, StoreError};
 use highwater_wire::internal::{CallRemoteRequest, CallRemoteResponse, RemoteCall};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Shared, Tiering, TieringError};
 use crate::cluster::NodeId;

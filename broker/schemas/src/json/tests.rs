@@ -2,7 +2,7 @@
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
 use super::*;
@@ -73,7 +73,7 @@ fn random_text(rng: &mut SmallRng, depth: u32) -> String {
     const SCALARS: &[&str] = &["null", "true", "false", "0", "-12", "1.50", "2e3", "-0.1E-2"];
     let string = |rng: &mut SmallRng| {
         let length = rng.random_range(0..3);
-        format!("\"{}\"", String::from_iter(PIECES.choose_multiple(rng, length).copied()))
+        format!("\"{}\"", String::from_iter(PIECES.sample(rng, length).copied()))
     };
     let elements = 0..rng.random_range(0..4);
     match rng.random_range(0..if depth == 0 { 2 } else { 4 }) {

@@ -8,7 +8,7 @@ pub(crate) fn split_address(address: &str) -> Result<(&str, u16), String> {
     let form = "is not HOST:PORT, for example 127.0.0.1:7420 or [::1]:7420";
     let (host, port) = address.rsplit_once(':').ok_or(form)?;
     let port = port.parse().map_err(|_| format!("{form} (the port is a number up to 65535)"))?;
-    let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let bare = host.strip_circumfix('[', ']');
     match bare {
         Some(inner) if inner.parse::<std::net::Ipv6Addr>().is_ok() => Ok((inner, port)),
         Some(_) => Err(format!("{form} (no IPv6 address between the brackets)")),

@@ -158,7 +158,7 @@ pub(super) const KEYS: &[Key] = &[
         values: "a directory",
         set: |config, text| {
             let path = parse_path(text)?;
-            if path.as_os_str().is_empty() {
+            if path.is_empty() {
                 return Err("expected a directory, for example ./data".to_owned());
             }
             config.node.data_dir = path;

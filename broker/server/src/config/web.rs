@@ -98,7 +98,7 @@ fn serialized_origin(text: &str) -> Option<String> {
     if text == ANY_ORIGIN {
         return Some(text.to_owned());
     }
-    let text = text.strip_suffix('/').unwrap_or(text).to_ascii_lowercase();
+    let text = text.trim_suffix('/').to_ascii_lowercase();
     let (scheme, authority) = text.split_once("://")?;
     let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
         Some((host, port)) => (host, Some(port.parse::<u16>().ok()?)),
@@ -108,7 +108,7 @@ fn serialized_origin(text: &str) -> Option<String> {
         !name.is_empty()
             && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it))
     };
-    let ipv6 = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let ipv6 = host.strip_circumfix('[', ']');
     let host = match ipv6 {
         Some(address) => format!("[{}]", address.parse::<std::net::Ipv6Addr>().ok()?),
         None => is_name(host).then(|| host.to_owned())?,

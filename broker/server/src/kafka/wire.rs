@@ -179,7 +179,10 @@ impl Reader {
         let fields = if self.is_flexible { self.varint()? } else { 0 };
         for _ in 0..fields {
             let (field_tag, length) = (self.varint()?, self.varint()?);
-            found = Some(self.take(length as usize)?).filter(|_| field_tag == tag).or(found);
+            let value = self.take(length as usize)?;
+            if field_tag == tag {
+                found = Some(value);
+            }
         }
         Ok(found)
     }

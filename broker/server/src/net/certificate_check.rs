@@ -3,8 +3,8 @@
 //! The checks are those of the Rust client's verifier. They produce only warnings, because other
 //! clients may be more lenient. The same advice applies if a mirror rejects its source's certificate.
 
+use highwater_transport::http1::crypto_provider;
 use rustls::CertificateError;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls;
 use webpki::{EndEntityCert, Error, KeyUsage, anchor_from_trusted_cert};
@@ -33,7 +33,7 @@ pub(super) fn rejection_reasons(
     // The clients' trusted CAs are unknown here, so only the chain's consistency is checked.
     let anchors: Vec<_> =
         chain.iter().filter_map(|link| anchor_from_trusted_cert(link).ok()).collect();
-    let algorithms = ring::default_provider().signature_verification_algorithms.all;
+    let algorithms = crypto_provider().signature_verification_algorithms.all;
     let usage = KeyUsage::server_auth();
     let verified =
         parsed.verify_for_usage(algorithms, &anchors, intermediates, now, usage, None, None);
@@ -115,7 +115,7 @@ mod tests {
         der[field + 4] = version - 1;
         let verifier = rustls::client::WebPkiServerVerifier::builder_with_provider(
             roots.into(),
-            ring::default_provider().into(),
+            crypto_provider(),
         );
         let (name, now) = (ServerName::try_from("localhost").unwrap(), UnixTime::now());
         let verified =

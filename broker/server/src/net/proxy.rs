@@ -82,7 +82,7 @@ impl Proxy {
 }
 
 fn status_of(head: &[u8]) -> Option<u16> {
-    let rest = head.strip_prefix(b"HTTP/1.")?.strip_suffix(b"\r\n\r\n")?;
+    let rest = head.strip_circumfix(b"HTTP/1.", b"\r\n\r\n")?;
     str::from_utf8(rest.get(2..5)?).ok()?.parse().ok()
 }
 

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_transport::http1::tls_connector;
+use highwater_transport::http1::{crypto_provider, tls_connector};
 use highwater_wire::pem;
 use parking_lot::{Mutex, RwLock};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -141,7 +141,7 @@ pub(crate) fn source_connector(source: &MirrorSource) -> Result<TlsConnector, Tl
         None => path.as_ref().map(|path| ConfiguredFile::new(key, path).load()).transpose(),
     };
     let key = "mirrors.sources.NAME.ca_file";
-    let builder = ClientConfig::builder_with_provider(provider())
+    let builder = ClientConfig::builder_with_provider(crypto_provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| TlsFileError { key, why: error.to_string() })?
         .with_root_certificates(trusted_roots(key, load(key, &source.ca_file)?)?);
@@ -235,7 +235,7 @@ impl Files {
     /// Builds the server configuration. With a CA file, peers must present a certificate from that
     /// CA.
     fn server(&self, contents: &Contents) -> Result<ServerConfig, TlsFileError> {
-        let provider = provider();
+        let provider = crypto_provider();
         let roots = match (&self.ca, &contents.ca) {
             (Some(file), Some(content)) => Some((file, file.roots(content)?)),
             _ => None,
@@ -258,10 +258,6 @@ impl Files {
         server.alpn_protocols = vec![ALPN_H2.to_vec()];
         Ok(server)
     }
-}
-
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }
 
 /// A value that is built from files and rebuilt when they change. Invalid files leave it unchanged.
@@ -624,15 +620,15 @@ impl Files {
             return Err(self.certificate.unusable("holds no certificate"));
         };
         let node = node_of(leaf).map_err(|why| self.certificate.unusable(why))?;
-        let verifier = NodeVerifier { roots: Arc::clone(&roots), provider: provider() };
+        let verifier = NodeVerifier { roots: Arc::clone(&roots), provider: crypto_provider() };
         // Fail early on what other nodes would reject, in the server role and in the client role.
         verifier.verify_chain(leaf, intermediates, UnixTime::now()).map_err(unusable)?;
-        WebPkiClientVerifier::builder_with_provider(roots, provider())
+        WebPkiClientVerifier::builder_with_provider(roots, crypto_provider())
             .build()
             .map_err(|error| self.certificate.unusable(error))?
             .verify_client_cert(leaf, intermediates, UnixTime::now())
             .map_err(unusable)?;
-        let mut client = ClientConfig::builder_with_provider(provider())
+        let mut client = ClientConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
             .dangerous()

@@ -99,7 +99,7 @@ fn binary(headers: &HeaderMap, content_type: &str, body: Bytes) -> Result<v1::Re
 
 /// Decodes an attribute from a header value: removes quoting and percent-encoding.
 fn unescaped(name: &str, value: &str) -> Result<String, HttpError> {
-    let unquoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    let unquoted = value.strip_circumfix('"', '"');
     let unquoted = unquoted.map_or_else(
         || value.to_owned(),
         |quoted| quoted.replace("\\\"", "\"").replace("\\\\", "\\"),

@@ -10,7 +10,7 @@ use crate::error::BrokerError;
 
 /// Skips the byte order mark that some editors put at the start of a file (RFC 8259, section 8.1).
 pub(super) fn without_bom(text: &[u8]) -> &[u8] {
-    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
+    text.trim_prefix("\u{feff}".as_bytes())
 }
 
 /// Renders `value` as JSON. If the text exceeds `covered_bytes`, this first waits for a

@@ -143,10 +143,7 @@ fn durable_index(data_dir: &Path, group: u64) -> u64 {
     let mut last = 0;
     for name in ["hard-state-a.journal", "hard-state-b.journal"] {
         let bytes = std::fs::read(data_dir.join(name)).unwrap();
-        let words: Vec<u64> = bytes
-            .chunks_exact(8)
-            .map(|word| u64::from_le_bytes(word.try_into().unwrap()))
-            .collect();
+        let words: Vec<u64> = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
         for state in words.windows(4).filter(|state| state[0] == group | 1 << 62) {
             last = last.max(state[3]);
         }

@@ -27,7 +27,7 @@ use highwater_proto::pubsub::v1::Event;
 use highwater_proto::v1;
 use highwater_proto::v1::queue_service_client::QueueServiceClient;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 

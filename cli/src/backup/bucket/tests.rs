@@ -15,7 +15,7 @@ use futures::future::LocalBoxFuture;
 use highwater_client::StoredBatch;
 use highwater_remote::{Fault, MemoryStore, Operation};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::backup::location::Location;
 use crate::backup::manifest::{INDEX, PartitionCopy, Run, TopicCopy, run_path};

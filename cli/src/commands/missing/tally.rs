@@ -150,7 +150,7 @@ impl Tally {
 
 impl Record {
     fn check(&self) -> Option<AclCheck> {
-        let name = |prefix: &str| self.on.strip_prefix(prefix)?.strip_suffix('\'');
+        let name = |prefix: &str| self.on.strip_circumfix(prefix, '\'');
         let (resource_type, name) = match self.on.as_str() {
             "the cluster" => (AclResourceType::Cluster, Acl::CLUSTER_NAME),
             on if on.starts_with("topic") => (AclResourceType::Topic, name("topic '")?),

@@ -14,7 +14,7 @@ use highwater_client::{
 };
 use highwater_testing::{Cluster, until};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{assert_exit, spawn};
 

@@ -87,7 +87,7 @@ async fn copy_orders(client: Client, group: &'static str, commits: Arc<AtomicUsi
     let (producer, feed) = (client.transaction(group).build(), client.producer("orders").build());
     let consumer = client.consumer("orders").group(group);
     let mut orders = consumer.subscribe_transactional().await.expect("a member");
-    for round in 1_u64.. {
+    for round in (1..=5).cycle() {
         feed.send("order").await.expect("room").await.expect("an ack");
         let events = orders.next_batch(2).await.expect("a stream").expect("orders");
         let outcome: Result<(), TransactionError> = async {
@@ -96,11 +96,7 @@ async fn copy_orders(client: Client, group: &'static str, commits: Arc<AtomicUsi
                 drop(transaction.send(topic, format!("{group} {}", event.offset)).await?.await);
             }
             transaction.send_offsets(&events);
-            if round.is_multiple_of(5) {
-                transaction.abort().await
-            } else {
-                transaction.commit().await
-            }
+            if round == 5 { transaction.abort().await } else { transaction.commit().await }
         }
         .await;
         commits.fetch_add(usize::from(outcome.is_ok()), SeqCst);

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 
+use highwater_transport::http1::crypto_provider;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::{ServerConfig, crypto};
 
 use super::{BILL, MONEY, ORDER_BROKEN, ORDER_V1, ORDER_V2, register, versions, write};
 use crate::backup::assert_exit;
@@ -208,7 +209,7 @@ fn credentials_come_from_files_over_tls_and_are_never_printed() {
     let certificate =
         CertificateDer::from_pem_slice(&fs::read(issued.certificate).unwrap()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(&fs::read(issued.key).unwrap()).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
+    let config = ServerConfig::builder_with_provider(crypto_provider());
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let tls = TlsAcceptor::from(Arc::new(config.with_single_cert(vec![certificate], key).unwrap()));
     let serve = |header| {

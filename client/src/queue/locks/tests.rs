@@ -1,7 +1,7 @@
 //! Drives the locks with a clock and responses that the test controls.
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::env::Env;

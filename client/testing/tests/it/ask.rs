@@ -1,5 +1,6 @@
 //! Tests request-reply across nodes, including when instances and nodes fail.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -113,16 +114,9 @@ async fn timed_out_request_reports_whether_it_may_have_been_handled() {
     let client = broker.client().await;
     let (handled, withdrawn) = (Arc::new(AtomicUsize::new(0)), Arc::new(Notify::new()));
     let (count, gone) = (Arc::clone(&handled), Arc::clone(&withdrawn));
-    /// Notifies the test when the handler is dropped.
-    struct NotifyOnDrop(Arc<Notify>);
-    impl Drop for NotifyOnDrop {
-        fn drop(&mut self) {
-            self.0.notify_one();
-        }
-    }
     let hangs = move |_: String| {
         count.fetch_add(1, Ordering::Relaxed);
-        let guard = NotifyOnDrop(Arc::clone(&gone));
+        let guard = DropGuard::new(Arc::clone(&gone), |gone| gone.notify_one());
         async move {
             let _guard = guard;
             std::future::pending::<Reply>().await

@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_client::Start;
 use highwater_client::worker::Unhandled;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::scenario::{
     BACKLOG_TIMESTAMP_MS, Behaviour, Breaker, InstanceId, InstancePlan, Job, Mistake, Options,

@@ -96,7 +96,7 @@ fn zigzag(value: i64) -> u64 {
 /// serves both.
 #[inline]
 pub(super) fn encoded_len(value: i64) -> usize {
-    let bits = 64 - (zigzag(value) | 1).leading_zeros();
+    let bits = (zigzag(value) | 1).bit_width();
     bits.div_ceil(7) as usize
 }
 

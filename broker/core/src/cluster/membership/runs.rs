@@ -202,7 +202,7 @@ fn to_run(report: &RunReport) -> Option<Run> {
 #[cfg(test)]
 mod tests {
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

@@ -14,7 +14,7 @@ use highwater_wire::internal::{
     RetireNode, UpdateTopic,
 };
 use highwater_wire::v1::{MoveReason, ServiceInstance};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 

@@ -27,7 +27,7 @@ impl TopicPatterns {
             return invalid(format!("expected 1 to {PATTERNS_MAX} patterns, but got {count}"));
         }
         for pattern in &patterns {
-            let name = pattern.strip_prefix(EXCLUSION).unwrap_or(pattern);
+            let name = pattern.trim_prefix(EXCLUSION);
             let example = name.strip_suffix('*').map(|prefix| format!("{prefix}x"));
             if check_topic_name(example.as_deref().unwrap_or(name)).is_err() {
                 let pattern = excerpt(pattern);

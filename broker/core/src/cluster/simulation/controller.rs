@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{MembersChange, MetadataVoterSet, ReassignPartitions, RetireNode};
-use rand::Rng;
+use rand::RngExt;
 
 use super::goals;
 use super::oracle::{Oracle, Starter};

@@ -9,7 +9,7 @@ use highwater_wire::internal::{
     AdmitNode, CreateTopic, DeleteTopic, DrainNode, JoinNode, RaiseFeatureLevel, SetMaintenance,
 };
 use highwater_wire::v1::MoveReason;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 
 use super::controller::start_moves;

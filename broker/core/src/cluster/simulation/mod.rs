@@ -19,7 +19,7 @@ mod world;
 
 use std::ops::RangeInclusive;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 
 use self::controller::Controller;

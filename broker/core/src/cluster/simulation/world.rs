@@ -14,7 +14,7 @@ use highwater_wire::internal::{
 use prost::Message;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::watch;
 
 use super::logs::Log;

@@ -152,7 +152,7 @@ impl Partition {
             let mut effects = Effects::default();
             let is_installed = self.core.install_compacted(staged, &mut effects);
             self.finish(effects);
-            is_installed.then_some(()).ok_or(PassError::Stopped)
+            is_installed.ok_or(PassError::Stopped)
         };
         let rest =
             plan.execute_in_steps(&reader, 4 * 24, [1, 2], &mut || Ok(()), Some(&mut install));

@@ -6,7 +6,7 @@ use highwater_storage::{SimDisk, StoredEntry};
 use highwater_wire::feature_level;
 use highwater_wire::v1::Acks;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::test_group::{Group, batch_proposal};
 use super::{Core, Proposal, ProposalBody};

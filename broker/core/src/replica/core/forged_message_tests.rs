@@ -8,7 +8,7 @@ use highwater_wire::internal::{
 use highwater_wire::v1::Acks;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 
 use super::test_group::{Group, Member};
 use super::*;

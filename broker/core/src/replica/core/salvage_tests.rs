@@ -10,7 +10,7 @@ use highwater_storage::{Disk, HardState, SavedState, SimDisk};
 use highwater_wire::batch::is_loss;
 use highwater_wire::v1::LostOffsets;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::test_group::{GROUP, Group, config};
 use super::transaction_model::Model;

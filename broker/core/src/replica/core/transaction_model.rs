@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
 use highwater_wire::v1::Acks;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::{Conditions, ProposalBody};

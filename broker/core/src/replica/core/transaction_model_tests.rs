@@ -8,7 +8,7 @@ use highwater_wire::batch::{BatchView, MarkerBatch};
 use highwater_wire::feature_level;
 use raft::eraftpb::MessageType;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::test_group::Group;
 use super::transaction_model::{Expected, Item, Model, Outcomes, PRODUCERS};
@@ -229,7 +229,7 @@ impl World {
             self.group.call(replica, |core, effects| {
                 is_installed = core.install_compacted(staged, effects)
             });
-            is_installed.then_some(()).ok_or(PassError::Outdated)
+            is_installed.ok_or(PassError::Outdated)
         };
         // The map holds nine of the keys, so that passes also stop early. Replica 2 compacts as it
         // would on a full disk.

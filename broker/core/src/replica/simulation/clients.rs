@@ -7,7 +7,7 @@ use bytes::Bytes;
 use highwater_storage::StorageError;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
 use highwater_wire::v1::Acks;
-use rand::Rng;
+use rand::RngExt;
 
 use super::groups::MAIN_GROUP;
 use super::machine::{Machine, SLICE_MS};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::groups::MAIN_GROUP;
 use super::machine::Machine;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::World;
 use super::groups::{MAIN_GROUP, replica_in};

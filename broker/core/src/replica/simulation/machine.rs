@@ -11,7 +11,7 @@ use highwater_storage::{
     Disk, DiskReserve, HardStateJournal, JournaledDisk, LogOptions, RecycledFiles, SimDisk,
     StorageError,
 };
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::sync::oneshot;
 

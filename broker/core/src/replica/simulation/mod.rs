@@ -35,7 +35,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use highwater_wire::feature_level;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use self::clients::Clients;
 use self::end_offsets::EndRequests;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_wire::internal::{AppendedAck, Quiesce, RaftMessage};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::plan::{Counters, Faults};

@@ -3,7 +3,7 @@
 //! This module also models the safety checks that the cluster layer makes with a Raft group's
 //! leader before it accepts a command.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::World;

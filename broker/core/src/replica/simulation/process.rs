@@ -10,7 +10,7 @@ use std::time::Duration;
 use highwater_storage::{Disk, DiskReserve, HardStateJournal, JournaledDisk, StorageError};
 use highwater_wire::internal::PeerBatch;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 

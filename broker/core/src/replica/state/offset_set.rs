@@ -114,9 +114,9 @@ impl OffsetSet {
 
     /// Returns the ranges of an encoded set. Malformed input yields valid ranges too.
     pub fn decode(encoded: &[u64]) -> impl Iterator<Item = Range<u64>> + '_ {
-        encoded.chunks_exact(2).scan(0_u64, |end, pair| {
-            let start = end.saturating_add(pair[0]);
-            *end = start.saturating_add(pair[1]);
+        encoded.as_chunks().0.iter().scan(0_u64, |end, &[gap, length]| {
+            let start = end.saturating_add(gap);
+            *end = start.saturating_add(length);
             Some(start..*end)
         })
     }

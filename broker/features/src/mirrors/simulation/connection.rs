@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::source::{Log, SourceModel};
 use super::{Bug, Handle};

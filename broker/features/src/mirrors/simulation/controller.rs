@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_wire::internal::mirror_partition_call::Change;
-use rand::Rng;
+use rand::RngExt;
 
 use super::Handle;
 use crate::cluster::{MirrorState, TopicPatterns};

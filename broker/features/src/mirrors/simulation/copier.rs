@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use tokio::runtime::{Builder, Runtime};
 
 use super::Handle;

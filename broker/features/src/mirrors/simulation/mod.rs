@@ -29,7 +29,7 @@ use highwater_wire::internal::MirrorControllerStatus;
 use highwater_wire::v1::Acks;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::oneshot;
 
 use self::copier::CopierProcess;

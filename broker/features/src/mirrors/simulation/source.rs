@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use highwater_wire::batch::{self, BatchBuilder, Compression, MarkerBatch};
-use rand::Rng;
+use rand::RngExt;
 
 use super::connection::Connection;
 use super::{Bug, Handle, World};

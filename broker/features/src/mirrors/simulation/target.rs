@@ -13,7 +13,7 @@ use highwater_wire::internal::{
     MirrorPartitionCall, MirrorPartitionReport, MirroredLetters, MirroredOffsets, QueueFilters,
 };
 use highwater_wire::v1::MirrorProblem;
-use rand::Rng;
+use rand::RngExt;
 
 use super::source::{INPUT, LOCAL_GROUP};
 use super::{Bug, Handle, World};

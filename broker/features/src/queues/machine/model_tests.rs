@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::isolate::SHARED_CRASHES_MAX;
 use super::testing::{QUEUE, Slot, TestPartition};

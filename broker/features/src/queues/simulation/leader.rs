@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_wire::batch::{BatchView, RecordView};
 use highwater_wire::feature_level;
 use highwater_wire::internal::{QueueHandOff, QueuesEntry};
-use rand::Rng;
+use rand::RngExt;
 
 use super::operator::Operator;
 use super::{Bug, Context, KEYED, Message, Request, Response, UNORDERED, filters};

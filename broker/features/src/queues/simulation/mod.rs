@@ -20,7 +20,7 @@ use highwater_filter::DeliveryFilter;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
 use highwater_wire::feature_level;
 use highwater_wire::v1::Acks;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use self::compaction::Compaction;

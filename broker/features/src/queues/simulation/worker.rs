@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::oracle::HeldLock;
 use super::{Context, Message, Request, Response};

@@ -8,7 +8,7 @@ use highwater_wire::schedule::HORIZON_MS;
 use highwater_wire::v1;
 use highwater_wire::v1::new_schedule::Time;
 use highwater_wire::v1::recurrence::Rule;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::oracle::Promise;

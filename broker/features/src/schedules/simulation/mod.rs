@@ -19,7 +19,7 @@ use highwater_wire::feature_level;
 use highwater_wire::internal::call_schedule_coordinator_request::Request;
 use highwater_wire::schedule::TIME_HEADER;
 use highwater_wire::timestamp;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use self::client::Client;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use highwater_wire::v1;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::{Context, Message, Operation, TIMEOUT};

@@ -16,7 +16,7 @@ use highwater_wire::feature_level;
 use highwater_wire::internal::CallSchemaRegistryResponse;
 use highwater_wire::internal::call_schema_registry_request::Request;
 use highwater_wire::v1::{self, CompatibilityLevel};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use self::client::Client;

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use highwater_remote::Store;
 use highwater_remote::format::{CLAIMS_DIRECTORY, Challenge, Claim, claims_directory};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::verdict::{Verdict, is_fresh, judge};
 use crate::cluster::{OwnClaim, Ownership, OwnershipChange};

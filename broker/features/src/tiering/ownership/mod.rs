@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use highwater_wire::feature_level;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 
 use self::keeper::{ClaimHost, Intent, Keeper, KeeperConfig, Standing};
 use super::{RECONCILE_INTERVAL_MIN, Shared, Tiering, TieringError};
@@ -113,11 +113,11 @@ pub(super) async fn run(shared: &Shared) {
         tokio::time::sleep(RECONCILE_INTERVAL_MIN).await;
     }
     let interval = shared.check_interval();
-    for round in 0_u64.. {
+    for round in (0..FOLLOWER_INTERVALS).cycle() {
         let standing = *shared.claims.standing.lock();
         let is_due = shared.node.metadata_leader() == shared.node.id()
             || !matches!(standing, Some(Standing::Owner | Standing::Lost))
-            || round.is_multiple_of(FOLLOWER_INTERVALS);
+            || round == 0;
         if shared.node.shared_view().tiering.url().is_none() {
             *shared.claims.standing.lock() = None;
         } else if is_due && let Err(error) = shared.standing(LISTING_AGE_MAX).await {

@@ -18,7 +18,7 @@ use highwater_remote::format::{ListedObject, partition_directory};
 use highwater_wire::epochs::may_span_recovery;
 use highwater_wire::v1;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::Semaphore;
 
 use self::inspection::{Cause, Checksums, Damage, Inspection, Leader};

@@ -2,7 +2,7 @@
 
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
 use highwater_wire::v1::Acks;
-use rand::Rng;
+use rand::RngExt;
 
 use crate::replica::simulation::{Cluster, Phase};
 use crate::replica::{Conditions, Marker, MaySync, Outcome, PartitionHandle, Verification};

@@ -15,7 +15,7 @@ use highwater_remote::format::{Claim, Kind, Name};
 use highwater_remote::{Fault, MemoryStore, Operation};
 use highwater_wire::epochs::RECOVERY_STEP;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 
 use super::leader::{Leader, TIMING};
 use super::metadata::{CHECK_INTERVAL, Conditions, MetadataClient, MetadataLog, keeper};

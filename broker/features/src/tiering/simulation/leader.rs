@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, ready};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 
 use crate::replica::PartitionHandle;
 use crate::replica::simulation::{Cluster, Phase, poll_now};

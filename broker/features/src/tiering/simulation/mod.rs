@@ -17,7 +17,7 @@ use std::time::Duration;
 use highwater_remote::{Fault, MemoryStore, Operation};
 use highwater_wire::feature_level;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use self::clients::Producers;

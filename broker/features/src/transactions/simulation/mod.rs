@@ -23,7 +23,7 @@ use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
 use highwater_wire::feature_level;
 use highwater_wire::internal::TransactionsImage;
 use highwater_wire::v1::Acks;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 

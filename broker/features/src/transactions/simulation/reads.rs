@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use highwater_storage::StoredEntry;
-use rand::Rng;
+use rand::RngExt;
 
 use super::log_model::{Batch, Content, header};
 use super::oracle::{Invariant, Oracle};

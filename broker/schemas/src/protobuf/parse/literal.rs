@@ -144,7 +144,7 @@ impl<'a> Parser<'a> {
         } else if self.rest.starts_with('"') {
             let mut bytes = Vec::new();
             while self.rest.starts_with('"') {
-                unescape(self.take().strip_prefix('"')?.strip_suffix('"')?, &mut bytes)?;
+                unescape(self.take().strip_circumfix('"', '"')?, &mut bytes)?;
             }
             Some(Literal::Scalar(string(&bytes)))
         } else {

@@ -79,8 +79,8 @@ impl Resolver<'_> {
         let file = self.bare.file_descriptor_proto();
         let mut scope = file.package().to_owned();
         let (mut messages, mut field) = (&file.message_type, file::FILE_MESSAGES);
-        for step in path.chunks_exact(2) {
-            let index = usize::try_from(step[1]).ok().filter(|_| step[0] == field);
+        for &[number, index] in path.as_chunks().0 {
+            let index = usize::try_from(index).ok().filter(|_| number == field);
             let Some(message) = index.and_then(|index| messages.get(index)) else { break };
             scope = qualify(&scope, message.name());
             (messages, field) = (&message.nested_type, file::NESTED_MESSAGES);

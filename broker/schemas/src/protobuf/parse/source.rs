@@ -84,7 +84,7 @@ fn prepare_options(proto: &mut FileDescriptorProto, source: &mut Source) -> Resu
 fn restore_reserved_names(proto: &mut FileDescriptorProto) {
     let restore = |names: &mut Vec<String>| {
         for name in names {
-            *name = name.strip_prefix(scan::RESERVED_NAME_PREFIX).unwrap_or(name).to_owned();
+            *name = name.trim_prefix(scan::RESERVED_NAME_PREFIX).to_owned();
         }
     };
     file::each_message(&mut proto.message_type, &mut |it| restore(&mut it.reserved_name));
@@ -106,7 +106,7 @@ fn name_synthetic_oneofs(message: &mut DescriptorProto) {
     let mut seen = HashSet::new();
     for field in message.field.iter().filter(|it| it.proto3_optional() && seen.insert(it.name())) {
         let Some(index) = oneof_of(field) else { continue };
-        let mut name = format!("_{}", field.name().strip_prefix('_').unwrap_or(field.name()));
+        let mut name = format!("_{}", field.name().trim_prefix('_'));
         while taken.contains(&name) {
             name.insert(0, 'X');
         }

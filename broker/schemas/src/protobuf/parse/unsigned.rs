@@ -16,7 +16,7 @@ pub(super) fn restore(pool: &DescriptorPool, option: &mut UninterpretedOption) {
         && restore_literal(&kind, &mut value)
     {
         let text = value.to_string();
-        let members = text.strip_prefix('{').and_then(|it| it.strip_suffix('}'));
+        let members = text.strip_circumfix('{', '}');
         option.aggregate_value = members.map(str::to_owned);
     }
 }

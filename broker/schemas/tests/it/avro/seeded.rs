@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use highwater_schemas::matching::Likeness;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Map, Value, json};
 
 use super::{long, parse_with, schema, sized};

@@ -6,7 +6,7 @@ mod fuzz;
 use std::ops::Range;
 
 use highwater_schemas::{Schema, SchemaType};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use highwater_schemas::matching::Likeness;
 use prost_types::DescriptorProto;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::seeded::seeds;
 use super::*;

@@ -3,7 +3,7 @@
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value};
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const KEY_TYPES: [&str; 12] = [
     "int32", "int64", "uint32", "uint64", "sint32", "sint64", "fixed32", "fixed64", "sfixed32",

@@ -5,7 +5,7 @@ mod fuzz;
 
 use prost_reflect::{DynamicMessage, FileDescriptor, Kind, MapKey, ReflectMessage as _, Value};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use super::generator::{self, File};

@@ -355,7 +355,7 @@ fn unsupported_mechanism(name: &str) -> String {
 
 /// Recognizes the blanks of providers' templates, and references to Kafka's config providers.
 fn is_placeholder(value: &str) -> bool {
-    let inside = |open, close| value.strip_prefix(open)?.strip_suffix(close);
+    let inside = |open, close| value.strip_circumfix(open, close);
     // A password may be in angle brackets too, but is more than words.
     let is_words = |text: &str| text.chars().all(|c| c.is_alphabetic() || " _-.:<>".contains(c));
     inside("{{", "}}").or(inside("${", "}")).is_some() || inside("<", ">").is_some_and(is_words)

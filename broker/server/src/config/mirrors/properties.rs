@@ -128,7 +128,7 @@ impl Login {
         let flags = ["required", "requisite", "sufficient", "optional"];
         flags.iter().find(|known| known.eq_ignore_ascii_case(&flag))?;
         let mut options = BTreeMap::new();
-        while !skip_blanks(rest.strip_prefix(';').unwrap_or(rest)).is_empty() {
+        while !skip_blanks(rest.trim_prefix(';')).is_empty() {
             let (name, after_name) = token(rest)?;
             let (value, after_value) = token(after_name.strip_prefix('=')?.trim_start())?;
             options.insert(name, value);

@@ -114,7 +114,7 @@ fn pack(numbers: &[u64], out: &mut Vec<u8>) {
     for block in numbers.chunks(BLOCK_NUMBERS) {
         let least = block.iter().copied().min().unwrap_or(0);
         let spread = block.iter().copied().max().unwrap_or(0) - least;
-        let width = u64::BITS - spread.leading_zeros();
+        let width = spread.bit_width();
         encode_varint(least, out);
         encode_varint(width.into(), out);
         let (mut pending, mut bits) = (0_u128, 0);

@@ -54,7 +54,7 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, String> {
     }
     let text = std::str::from_utf8(value.as_bytes()).map_err(|_| "is not UTF-8")?;
     // The IETF draft puts the key in quotes, and most clients send it bare.
-    let key = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text);
+    let key = text.strip_circumfix('"', '"').unwrap_or(text);
     check_name(key)?;
     Ok(Some(key.to_owned()))
 }

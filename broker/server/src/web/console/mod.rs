@@ -19,10 +19,10 @@ mod ui;
 use std::sync::Arc;
 
 use axum::http::{StatusCode, Uri};
-use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use axum::{Router, middleware};
 use highwater_wire::v1::AuthState;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::access::{quotas, session, user, users};
 use self::cluster::{
@@ -34,6 +34,7 @@ use self::queues::requeue;
 use self::schemas::{schema_diff, subject};
 use self::topics::{activity, deletion, new_topic, partitions, settings, topic};
 use self::transactions::transaction;
+use self::ui::layout::Document;
 use super::Web;
 use super::caller::Caller;
 use super::http_error::HttpError;
@@ -45,7 +46,7 @@ pub(super) use sub_path::add_prefix;
 pub(super) use ui::text::URL_ENCODE_SET;
 
 /// The result of a page handler.
-type PageResult = Result<Html<String>, HttpError>;
+type PageResult = Result<Document, HttpError>;
 
 pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
     Router::new()
@@ -167,19 +168,19 @@ fn redirect(path: &str) -> Response {
 }
 
 /// Renders the message that the parameter `done` selects after such a redirect.
-fn done(uri: &Uri, messages: &[(&str, &str)]) -> Result<Markup, HttpError> {
+fn done(uri: &Uri, messages: &[(&str, &str)]) -> Result<Html, HttpError> {
     let query = Parameters::read(uri.query().unwrap_or_default().as_bytes(), &["done"])?;
     Ok(done_notice(&query, messages))
 }
 
 /// Renders the message that `done` selects, on a page that has other parameters too.
-fn done_notice(query: &Parameters, messages: &[(&str, &str)]) -> Markup {
+fn done_notice(query: &Parameters, messages: &[(&str, &str)]) -> Html {
     let message = messages.iter().find(|(name, _)| query.text("done") == Some(name));
     html! { @if let Some((_, text)) = message { p.notice.good role="status" { (text) } } }
 }
 
 /// Renders the CLI command that is equivalent to the form above it.
-fn command(text: &str) -> Markup {
+fn command(text: &str) -> Html {
     html! {
         div.command {
             span { "Equivalent command" }
@@ -190,7 +191,7 @@ fn command(text: &str) -> Markup {
 }
 
 /// Wraps a table in a region that scrolls horizontally, also by keyboard.
-fn table(label: &str, table: Markup) -> Markup {
+fn table(label: &str, table: Html) -> Html {
     html! { div.scroll role="region" aria-label=(label) tabindex="0" { (table) } }
 }
 
@@ -201,7 +202,7 @@ enum Column {
 }
 
 /// Renders a table's header row.
-fn head(columns: &[Column]) -> Markup {
+fn head(columns: &[Column]) -> Html {
     html! {
         thead { tr { @for column in columns {
             @match column {
@@ -225,7 +226,7 @@ fn select_page(
 }
 
 /// Renders the pagination links.
-fn pages(page: usize, pages: usize, link: impl Fn(usize) -> String) -> Markup {
+fn pages(page: usize, pages: usize, link: impl Fn(usize) -> String) -> Html {
     html! {
         @if pages > 1 {
             nav.pages aria-label="Pages" {

@@ -150,7 +150,7 @@ impl Call {
         let prefix = self.parameter("subjectPrefix").or_else(|| self.parameter("subject"));
         let prefix = prefix.unwrap_or_default();
         // `:*:` selects all contexts.
-        without_context(prefix.strip_prefix(":*:").unwrap_or(prefix)).map(str::to_owned)
+        without_context(prefix.trim_prefix(":*:")).map(str::to_owned)
     }
 
     /// Reads a body that is one JSON object.
@@ -169,7 +169,7 @@ impl Call {
 
 /// Removes the default context's qualifier from a subject, and rejects any other context.
 fn without_context(subject: &str) -> Result<&str, HttpError> {
-    let name = subject.strip_prefix(":.:").unwrap_or(subject);
+    let name = subject.trim_prefix(":.:");
     if name.starts_with(":.") { Err(unsupported_context(subject)) } else { Ok(name) }
 }
 

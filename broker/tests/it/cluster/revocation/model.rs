@@ -11,7 +11,7 @@ use futures::future::join_all;
 use highwater_proto::v1;
 use kafka_protocol::messages::ResponseKind;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tonic::{Code, Response, Status};
 
 use super::groups::{GroupRules, member};

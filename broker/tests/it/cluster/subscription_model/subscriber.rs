@@ -7,7 +7,7 @@ use highwater_broker::env::{Clock, SystemClock};
 use highwater_proto::pubsub::v1::{Delivery, Outcome};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tonic::{Code, Status};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_proto::v1;
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{FOR_EVER_MS, at, base_offsets};
 use crate::harness::*;

@@ -60,7 +60,7 @@ pub(super) fn open(head: &[u8], is_end: bool, chosen: Option<u8>) -> Result<Opti
 
 /// Parses `sep=;`, which may be in quotes.
 fn declared(line: &[u8]) -> Option<u8> {
-    let unquoted = line.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\""));
+    let unquoted = line.strip_circumfix(b"\"", b"\"");
     let (separator, prefix) = unquoted.unwrap_or(line).split_last()?;
     prefix.eq_ignore_ascii_case(b"sep=").then_some(*separator)
 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
 use highwater_wire::feature_level;
 use highwater_wire::v1::FenceClaim;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use self::oracle::{Invariant, Oracle};

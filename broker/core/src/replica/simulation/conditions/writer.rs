@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use highwater_wire::v1::FenceClaim;
-use rand::Rng;
+use rand::RngExt;
 
 use super::oracle::Oracle;
 use super::{Batch, Identity, Reply, Request, WRITERS};

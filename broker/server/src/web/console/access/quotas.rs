@@ -7,7 +7,7 @@ use axum::response::Response;
 use highwater_wire::internal::AlterQuota;
 use highwater_wire::quantity::Quantity;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::service::Action;
 use crate::web::Web;
@@ -85,7 +85,7 @@ pub(in crate::web) async fn show(
     Ok(web.page(&caller, "/quotas", "Quotas", main))
 }
 
-fn scope(name: &str) -> Markup {
+fn scope(name: &str) -> Html {
     html! { @match name { "" => span.none { "any" }, "*" => span.none { "default" }, _ => (name) } }
 }
 

@@ -11,7 +11,7 @@ use highwater_wire::duration;
 use highwater_wire::permission::ResourceType;
 use highwater_wire::shell;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::quotas;
 use crate::access::rights;
@@ -40,7 +40,7 @@ pub(in crate::web) fn path(name: &str) -> String {
 }
 
 /// Renders the three form fields that specify a permission.
-pub(in crate::web) fn permission_fields(form: &Form<'_>) -> Markup {
+pub(in crate::web) fn permission_fields(form: &Form<'_>) -> Html {
     let kinds: Vec<_> = ResourceType::VALUES.iter().map(|it| (it.name(), it.name())).collect();
     html! {
         (form.select("word", "Action", &ACTIONS.map(|(action, _)| (action, action))))
@@ -132,7 +132,7 @@ fn render(web: &Web, caller: &Caller, name: &str, form: &Form<'_>) -> Result<Res
     Ok(form.respond(web.page(caller, "/users", name, main)))
 }
 
-fn permissions_table(user: &v1::User, may_change: bool) -> Markup {
+fn permissions_table(user: &v1::User, may_change: bool) -> Html {
     html! {
         table {
             (head(&[Text("Permission"), Text("")]))
@@ -161,7 +161,7 @@ fn action_name(wanted: v1::RightWord) -> &'static str {
     ACTIONS.iter().find(|(_, it)| *it == wanted).map_or("", |(action, _)| action)
 }
 
-fn keys(user: &v1::User, may_change: bool) -> Markup {
+fn keys(user: &v1::User, may_change: bool) -> Html {
     html! {
         table {
             (head(&[Text("Key"), Text("Created"), Text("Expires"), Text("")]))

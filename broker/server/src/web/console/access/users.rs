@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use highwater_wire::v1::{self, AuthState};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::user;
 use crate::access::rights;
@@ -61,7 +61,7 @@ fn render(web: &Web, caller: &Caller, form: &Form<'_>) -> Result<Response, HttpE
     Ok(form.respond(web.page(caller, "/users", "Users", main)))
 }
 
-fn provider_groups(web: &Web, groups: &[(String, Vec<String>)]) -> Markup {
+fn provider_groups(web: &Web, groups: &[(String, Vec<String>)]) -> Html {
     let rows = html! {
         table.stack {
             (head(&[Text("Group"), Text("Permissions")]))
@@ -86,7 +86,7 @@ fn provider_groups(web: &Web, groups: &[(String, Vec<String>)]) -> Markup {
     }
 }
 
-fn new_user(form: &Form<'_>) -> Markup {
+fn new_user(form: &Form<'_>) -> Html {
     html! {
         section {
             h2 { "New user" }

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::web::caller::PathParams;
 use crate::web::http_error::HttpError;
@@ -35,7 +35,7 @@ pub(super) fn url(name: &str) -> String {
 }
 
 /// Renders the elements of a page's head that load the assets.
-pub(super) fn links() -> Markup {
+pub(super) fn links() -> Html {
     html! {
         @for (name, kind, _) in ASSETS {
             @match *kind {

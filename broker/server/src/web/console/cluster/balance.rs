@@ -7,7 +7,7 @@ use axum::response::Response;
 use highwater_wire::balance::describe_reason;
 use highwater_wire::quantity::format_duration;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{health, nodes};
 use crate::error::BrokerError;
@@ -30,7 +30,7 @@ pub(super) fn section(
     web: &Web,
     caller: &Caller,
     balance: Result<v1::GetBalanceResponse, BrokerError>,
-) -> Markup {
+) -> Html {
     match balance {
         Ok(balance) => report(&balance, web.may(caller, Action::AlterCluster)),
         Err(error) => html! {
@@ -40,7 +40,7 @@ pub(super) fn section(
     }
 }
 
-fn report(balance: &v1::GetBalanceResponse, may_change: bool) -> Markup {
+fn report(balance: &v1::GetBalanceResponse, may_change: bool) -> Html {
     let moving: i64 = balance.totals.iter().map(|total| i64::from(total.moving)).sum();
     let planned: i64 = balance.totals.iter().map(|total| i64::from(total.planned)).sum();
     let (tone, mode, opposite) =
@@ -80,7 +80,7 @@ fn report(balance: &v1::GetBalanceResponse, may_change: bool) -> Markup {
     }
 }
 
-fn totals(totals: &[v1::MoveTotal]) -> Markup {
+fn totals(totals: &[v1::MoveTotal]) -> Html {
     let rows = html! {
         table.stack {
             (head(&[Text("Reason"), Number("Moving"), Number("Planned"), Number("Left")]))
@@ -96,7 +96,7 @@ fn totals(totals: &[v1::MoveTotal]) -> Markup {
 }
 
 /// Renders the first of `all` moves in progress, beginning with those that cannot continue.
-fn moves(moves: &[v1::MoveProgress], all: i64) -> Markup {
+fn moves(moves: &[v1::MoveProgress], all: i64) -> Html {
     let mut listed: Vec<_> =
         moves.iter().filter_map(|it| Some((it.planned.as_ref()?, it))).collect();
     listed.sort_by_key(|(_, progress)| progress.waits_for.is_empty());
@@ -124,7 +124,7 @@ fn moves(moves: &[v1::MoveProgress], all: i64) -> Markup {
 }
 
 /// Renders the columns "Partition", "From nodes" and "To nodes".
-pub(super) fn move_cells(planned: &v1::PlannedMove) -> Markup {
+pub(super) fn move_cells(planned: &v1::PlannedMove) -> Html {
     let name = html! { (planned.topic) "/" (planned.partition) };
     html! {
         th scope="row" {

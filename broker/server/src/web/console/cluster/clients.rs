@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::nodes;
 use crate::service::{ClientStatistics, Statistics};
@@ -64,7 +64,7 @@ pub(in crate::web) async fn show(
     Ok(web.page(&caller, "/clients", "Connected clients", main))
 }
 
-fn rows(clients: &[&ClientStatistics]) -> Markup {
+fn rows(clients: &[&ClientStatistics]) -> Html {
     let or_none = |text: &str, absent: &str| {
         html! { @if text.is_empty() { span.none { (absent) } } @else { (text) } }
     };

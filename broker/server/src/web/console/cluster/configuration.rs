@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::Uri;
 use highwater_wire::internal::NodeSetting;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::service::NodeId;
 use crate::web::Web;
@@ -50,7 +50,7 @@ pub(in crate::web) async fn show(
     Ok(web.page(&caller, "/nodes", &title, main))
 }
 
-fn section(title: &str, settings: &[&NodeSetting]) -> Markup {
+fn section(title: &str, settings: &[&NodeSetting]) -> Html {
     let rows = html! {
         table.stack {
             (head(&[Text("Key"), Text("Value"), Text("Source")]))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -29,7 +29,7 @@ pub(in crate::web) async fn show(State(web): State<Arc<Web>>, caller: Caller) ->
 }
 
 /// Renders the first page's share of a report.
-pub(super) fn overview(report: &v1::GetAttentionResponse) -> Markup {
+pub(super) fn overview(report: &v1::GetAttentionResponse) -> Html {
     html! {
         h2 { "Needs attention" }
         @if !report.findings.is_empty() { a.more href="/attention" { "Show all" } }
@@ -38,7 +38,7 @@ pub(super) fn overview(report: &v1::GetAttentionResponse) -> Markup {
 }
 
 /// Renders up to `rows_max` findings of each kind that is not `skipped`.
-fn list(report: &v1::GetAttentionResponse, skipped: &[&str], rows_max: usize) -> Markup {
+fn list(report: &v1::GetAttentionResponse, skipped: &[&str], rows_max: usize) -> Html {
     let kinds = report.findings.chunk_by(|a, b| a.kind == b.kind);
     let kinds: Vec<_> = kinds.filter(|same| !skipped.contains(&same[0].kind.as_str())).collect();
     html! {
@@ -58,7 +58,7 @@ fn list(report: &v1::GetAttentionResponse, skipped: &[&str], rows_max: usize) ->
 }
 
 /// Renders the effect of a confirmation.
-pub(in crate::web) fn losses(preview: &v1::PreviewLossResponse) -> Markup {
+pub(in crate::web) fn losses(preview: &v1::PreviewLossResponse) -> Html {
     html! {
         p {
             "This " strong { (preview.summary) } "."
@@ -71,7 +71,7 @@ pub(in crate::web) fn losses(preview: &v1::PreviewLossResponse) -> Markup {
     }
 }
 
-fn severity(finding: &v1::Finding) -> Markup {
+fn severity(finding: &v1::Finding) -> Html {
     let tone = match finding.severity.as_str() {
         "critical" => Tone::Bad,
         "warning" => Tone::Busy,
@@ -81,7 +81,7 @@ fn severity(finding: &v1::Finding) -> Markup {
 }
 
 /// Renders a finding's text, in which the resource's name becomes a link.
-fn sentence(finding: &v1::Finding) -> Markup {
+fn sentence(finding: &v1::Finding) -> Html {
     // A partition's problem starts with its topic's name, whose case matters.
     let is_verbatim = finding.kind == "cluster_problem";
     let text = if is_verbatim { finding.text.clone() } else { capitalize(&finding.text) };

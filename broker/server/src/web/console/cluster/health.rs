@@ -2,7 +2,7 @@
 
 use highwater_wire::v1;
 use highwater_wire::views::inspection::events_at_risk;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::nodes;
 use crate::findings::{Kind, Severity};
@@ -46,7 +46,7 @@ impl Verdict {
     }
 }
 
-pub(in crate::web) fn summary(health: &Health, report: &v1::GetAttentionResponse) -> Markup {
+pub(in crate::web) fn summary(health: &Health, report: &v1::GetAttentionResponse) -> Html {
     let risk = events_at_risk(&report.findings);
     let is_unchecked = report.findings.iter().any(|finding| finding.kind == "unchecked")
         || health.findings(Severity::InProgress).any(|it| Kind::BalanceUnchecked.matches(it));
@@ -80,7 +80,7 @@ pub(in crate::web) fn summary(health: &Health, report: &v1::GetAttentionResponse
 }
 
 /// Renders one line for each of the first dead nodes, and lists the others.
-pub(in crate::web) fn dead_nodes(health: &Health) -> Markup {
+pub(in crate::web) fn dead_nodes(health: &Health) -> Html {
     let others: Vec<_> = health.dead_nodes.iter().skip(FIRST_LINES).map(|node| node.id).collect();
     html! {
         @for node in health.dead_nodes.iter().take(FIRST_LINES) { (dead_node(node)) }
@@ -88,7 +88,7 @@ pub(in crate::web) fn dead_nodes(health: &Health) -> Markup {
     }
 }
 
-fn dead_node(node: &DeadNode) -> Markup {
+fn dead_node(node: &DeadNode) -> Html {
     let silent_s = i64::try_from(node.silent_for.as_secs()).unwrap_or(i64::MAX);
     html! {
         p.dead-node {
@@ -100,7 +100,7 @@ fn dead_node(node: &DeadNode) -> Markup {
 }
 
 /// Renders the first lines of a list, and collapses the rest.
-pub(super) fn lines(heading: &str, lines: Vec<&String>) -> Markup {
+pub(super) fn lines(heading: &str, lines: Vec<&String>) -> Html {
     let (first, others) = lines.split_at(lines.len().min(FIRST_LINES));
     html! {
         @if !first.is_empty() {

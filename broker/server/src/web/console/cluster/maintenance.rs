@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use highwater_wire::quantity::Quantity;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::node_tables::Member;
 use crate::service::{Action, NodeId};
@@ -21,7 +21,7 @@ use crate::web::parameters::Parameters;
 const DURATION: &str = "duration";
 
 /// Renders a node's maintenance, and the ways to change it.
-pub(super) fn controls(web: &Web, caller: &Caller, member: &Member) -> Markup {
+pub(super) fn controls(web: &Web, caller: &Caller, member: &Member) -> Html {
     let (id, until_ms) = (member.node.id, member.drained_until_ms());
     html! {
         div.actions {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{configuration, maintenance};
 use crate::config::WEB_LISTENER;
@@ -61,7 +61,7 @@ pub(super) async fn members(web: &Web, caller: &Caller) -> Result<Vec<Member>, B
     Ok(nodes.into_iter().map(member).collect())
 }
 
-pub(super) fn load(web: &Web, members: &[Member], statistics: &Statistics) -> Markup {
+pub(super) fn load(web: &Web, members: &[Member], statistics: &Statistics) -> Html {
     let unknown = || UNKNOWN.to_owned();
     let rows = html! {
         table.stack {
@@ -92,7 +92,7 @@ pub(super) fn load(web: &Web, members: &[Member], statistics: &Statistics) -> Ma
     table("Load of the nodes", rows)
 }
 
-fn disk(space: Option<(u64, u64)>) -> Markup {
+fn disk(space: Option<(u64, u64)>) -> Html {
     let Some((free, total)) = space.filter(|(_, total)| *total > 0) else {
         return html! { (UNKNOWN) };
     };
@@ -103,7 +103,7 @@ fn disk(space: Option<(u64, u64)>) -> Markup {
     }
 }
 
-pub(super) fn roles(web: &Web, caller: &Caller, members: &[Member]) -> Markup {
+pub(super) fn roles(web: &Web, caller: &Caller, members: &[Member]) -> Html {
     let scheme = if web.service.config.tls.cert_file.is_some() { "https" } else { "http" };
     let vote = |condition: &v1::NodeCondition| if condition.is_voter { "voter" } else { "learner" };
     let rows = html! {
@@ -138,7 +138,7 @@ pub(super) fn roles(web: &Web, caller: &Caller, members: &[Member]) -> Markup {
     table("Roles and addresses", rows)
 }
 
-fn row_heading(web: &Web, node: &v1::Node) -> Markup {
+fn row_heading(web: &Web, node: &v1::Node) -> Html {
     html! {
         th scope="row" {
             "Node " (node.id)

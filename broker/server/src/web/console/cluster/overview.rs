@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::node_tables::{self, Member};
 use super::{clients, findings, health, nodes};
@@ -66,7 +66,7 @@ pub(in crate::web) async fn show(State(web): State<Arc<Web>>, caller: Caller) ->
     Ok(web.page(&caller, "/", "Overview", main))
 }
 
-fn totals(statistics: &Statistics, nodes: Option<&[Member]>) -> Markup {
+fn totals(statistics: &Statistics, nodes: Option<&[Member]>) -> Html {
     let totals = &statistics.totals;
     let groups = statistics.groups.len();
     let missing_coordinators = usize::from(statistics.missing_groups.is_some());
@@ -90,7 +90,7 @@ fn totals(statistics: &Statistics, nodes: Option<&[Member]>) -> Markup {
     }
 }
 
-fn worst_lag(statistics: &Statistics) -> Markup {
+fn worst_lag(statistics: &Statistics) -> Html {
     let is_listed =
         |it: &&GroupStatistics| !it.tracks_dead_letters() && it.progress() != Progress::CaughtUp;
     let worst: Vec<_> = statistics.groups_by_lag().take(ROWS_MAX).filter(is_listed).collect();
@@ -123,7 +123,7 @@ fn worst_lag(statistics: &Statistics) -> Markup {
     }
 }
 
-fn busiest_topics(statistics: &Statistics) -> Markup {
+fn busiest_topics(statistics: &Statistics) -> Html {
     let topics =
         statistics.topics_by(TopicOrder::Busiest).filter(|it| !is_internal(&it.topic.name));
     let rows = html! {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::balance;
 use crate::web::Web;
@@ -30,7 +30,7 @@ pub(in crate::web) async fn show(State(web): State<Arc<Web>>, caller: Caller) ->
     Ok(web.page(&caller, "/nodes", "Rebalance", main))
 }
 
-fn plan(moves: &[v1::PlannedMove]) -> Markup {
+fn plan(moves: &[v1::PlannedMove]) -> Html {
     if moves.is_empty() {
         return html! { p.notice.good role="status" { "The nodes that are up are balanced. There is nothing to move." } };
     }

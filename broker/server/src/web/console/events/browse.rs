@@ -6,7 +6,7 @@ mod query;
 use axum::http::StatusCode;
 use highwater_filter::FieldPath;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::rows::EventTable;
 use super::{columns, held_back, rows};
@@ -56,7 +56,7 @@ pub(in crate::web) async fn show(
     caller: &Caller,
     topic: &v1::Topic,
     query: &str,
-) -> Result<(StatusCode, Markup), HttpError> {
+) -> Result<(StatusCode, Html), HttpError> {
     let known = [&PARAMETERS[..], &["returned"]].concat();
     let parameters = Parameters::read(query.as_bytes(), &known)?;
     if !web.may(caller, Action::Consume(&topic.name)) {
@@ -126,7 +126,7 @@ fn search_form(
     parameters: &Parameters,
     query: Result<&EventQuery<'_>, &HttpError>,
     fields: &[FieldPath],
-) -> Markup {
+) -> Html {
     let typed = Form::submitted(parameters, query.err());
     // The choices show how the typed text was understood.
     let understood = Form::default();
@@ -176,7 +176,7 @@ async fn list(
     counts: Option<LetterCounts>,
     from: &Cursor,
     page: &Page,
-) -> Markup {
+) -> Html {
     let (topic, path) = (&query.topic.name, paths::topic(&query.topic.name, ""));
     let rows = EventTable {
         web,
@@ -242,7 +242,7 @@ async fn list(
 }
 
 /// Renders where the list starts, if that may differ from what the user expects.
-fn notices(query: &EventQuery<'_>, page: &Page) -> Markup {
+fn notices(query: &EventQuery<'_>, page: &Page) -> Html {
     let end = query.partitions().map(|it| it.high_watermark).max().unwrap_or(0);
     html! {
         @if query.topic.partitions.len() > BROWSED_PARTITIONS_MAX {
@@ -263,7 +263,7 @@ fn notices(query: &EventQuery<'_>, page: &Page) -> Markup {
 }
 
 /// Renders the number of matches and the range that was searched.
-fn search_summary(query: &EventQuery<'_>, from: &Cursor, page: &Page) -> Markup {
+fn search_summary(query: &EventQuery<'_>, from: &Cursor, page: &Page) -> Html {
     let range = |(partition, start): (&u32, &i64)| {
         let end = page.cursor.next.get(partition).unwrap_or(start);
         (start.min(end) < start.max(end)).then(|| (*partition, *start.min(end), *start.max(end)))

@@ -1,7 +1,7 @@
 //! The JSON fields that the user has chosen as columns of the event table.
 
 use highwater_filter::FieldPath;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::service::Page;
 use crate::web::console::ui::form::Form;
@@ -53,7 +53,7 @@ pub(super) fn chooser(
     chosen: &[FieldPath],
     offered: &[FieldPath],
     is_open: bool,
-) -> Markup {
+) -> Html {
     let others = offered.iter().filter(|field| !chosen.contains(field));
     html! {
         details.menu.columns open[is_open] {

@@ -1,6 +1,6 @@
 //! Shows which schema a key or value was decoded with, or why it could not be decoded.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::service::{Decoded, SchemaSource};
 use crate::web::console::ui::paths;
@@ -14,7 +14,7 @@ pub(in crate::web) fn json(decoded: Option<&Decoded>) -> Option<&str> {
 }
 
 /// Renders a short link to the schema, for a row of the event table.
-pub(in crate::web) fn badge(decoded: Option<&Decoded>) -> Markup {
+pub(in crate::web) fn badge(decoded: Option<&Decoded>) -> Html {
     html! {
         @if let Some(schema) = source(decoded) {
             " " a.schema-badge href=(url(schema)) title=(&*schema.subject) { "schema " (schema.id) }
@@ -23,7 +23,7 @@ pub(in crate::web) fn badge(decoded: Option<&Decoded>) -> Markup {
 }
 
 /// Renders the error, if any, for a row of the event table. `part` is `key` or `value`.
-pub(in crate::web) fn short_error(part: &str, decoded: Option<&Decoded>) -> Markup {
+pub(in crate::web) fn short_error(part: &str, decoded: Option<&Decoded>) -> Html {
     html! {
         @if let Some(why) = error(decoded) {
             small { "The " (part) " " (excerpt(why, ROW_ERROR_CHARS_MAX)) }
@@ -32,7 +32,7 @@ pub(in crate::web) fn short_error(part: &str, decoded: Option<&Decoded>) -> Mark
 }
 
 /// Renders the schema and any error, for an event's page. `part` is `key` or `value`.
-pub(in crate::web) fn details(part: &str, decoded: Option<&Decoded>) -> Markup {
+pub(in crate::web) fn details(part: &str, decoded: Option<&Decoded>) -> Html {
     html! {
         @if let Some(schema) = source(decoded) {
             p.schema-source {

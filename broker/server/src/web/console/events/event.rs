@@ -10,7 +10,7 @@ use highwater_filter::{Filter, Part};
 use highwater_schemas::{SchemaType, Unions};
 use highwater_wire::shell;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 use prost::Message;
 
 use super::decoded;
@@ -154,7 +154,7 @@ pub(in crate::web) async fn show(
 }
 
 /// Renders the link that shows or hides the branches of an Avro event's unions.
-fn unions_link(path: &str, event: &DecodedRecord, shown: Unions) -> Markup {
+fn unions_link(path: &str, event: &DecodedRecord, shown: Unions) -> Html {
     let mut schemas = event.key.iter().chain(&event.value).filter_map(|it| it.schema.as_ref());
     html! {
         @if shown == Unions::Named {
@@ -185,7 +185,7 @@ async fn load(
     Ok((event, memory, holds.pop().filter(|it| it.transaction.stable_offset <= offset)))
 }
 
-fn headers(partition: u32, record: &v1::FetchedRecord, filter: &Filter) -> Markup {
+fn headers(partition: u32, record: &v1::FetchedRecord, filter: &Filter) -> Html {
     let chars_max = TEXT_BYTES_MAX / record.headers.len().max(1);
     let rows = html! {
         table {
@@ -209,7 +209,7 @@ fn headers(partition: u32, record: &v1::FetchedRecord, filter: &Filter) -> Marku
     table(&format!("Headers of {partition}:{}", record.offset), rows)
 }
 
-fn publish_again_form(topic: &str, partition: u32, offset: i64, edit: Markup) -> Markup {
+fn publish_again_form(topic: &str, partition: u32, offset: i64, edit: Html) -> Html {
     let read = format!(" -p {partition} -o {offset} -n 1 -o json");
     let consume = shell::command("broker-cli consume", topic, &read);
     let produce =

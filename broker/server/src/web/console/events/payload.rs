@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use highwater_filter::{Filter, Part};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::web::console::ui::text::size;
 
@@ -23,7 +23,7 @@ pub(in crate::web) fn render(
     bytes: Option<&Bytes>,
     decoded: Option<&str>,
     filter: &Filter,
-) -> Markup {
+) -> Html {
     let Some(bytes) = bytes else { return html! { p.none { "none" } } };
     let utf8 = std::str::from_utf8(bytes).ok();
     let is_json = |text: &&str| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
@@ -62,7 +62,7 @@ pub(in crate::web) fn render(
 }
 
 /// Renders `text[range]`, with the parts in `marks` highlighted. `marks` is sorted and disjoint.
-pub(in crate::web) fn highlight(text: &str, range: Range<usize>, marks: &[Range<usize>]) -> Markup {
+pub(in crate::web) fn highlight(text: &str, range: Range<usize>, marks: &[Range<usize>]) -> Html {
     let marks = &marks[marks.partition_point(|mark| mark.end <= range.start)..];
     let (mut pieces, mut at) = (Vec::new(), range.start);
     for mark in marks.iter().take_while(|mark| mark.start < range.end) {
@@ -121,7 +121,7 @@ pub(in crate::web) fn indent(json: &str, bytes_max: usize) -> (String, bool) {
 }
 
 /// Renders formatted JSON with a class for each kind of token.
-pub(in crate::web) fn colour(json: &str, marks: &[Range<usize>]) -> Markup {
+pub(in crate::web) fn colour(json: &str, marks: &[Range<usize>]) -> Html {
     let class = |token: &Range<usize>| match json.as_bytes()[token.start] {
         b'"' if json[token.end..].starts_with(':') => Some("json-name"),
         b'"' => Some("json-string"),
@@ -172,14 +172,15 @@ mod tests {
         let deep = "[".repeat(100_000) + &"]".repeat(100_000);
         for json in [deep, format!("\"{}\"", "é".repeat(TEXT_BYTES_MAX))] {
             let markup = render("id", Part::Value, Some(&json.into()), None, &Filter::default());
-            assert!(markup.0.len() < 4 * TEXT_BYTES_MAX && markup.0.contains("Truncated"));
+            let text = markup.into_string();
+            assert!(text.len() < 4 * TEXT_BYTES_MAX && text.contains("Truncated"));
         }
     }
 
     #[test]
     fn highlights_are_clipped_to_the_range_and_escaped() {
         let markup = highlight("a<b>cdef", 2..7, &[0..1, 1..4, 6..8]);
-        assert_eq!(markup.0, "<mark>b&gt;</mark>cd<mark>e</mark>");
+        assert_eq!(markup.into_string(), "<mark>b&gt;</mark>cd<mark>e</mark>");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::Uri;
-use axum::response::{Html, Response};
+use axum::response::Response;
 use maud::html;
 
 use self::fields::{EVENT_FIELDS, EventFields, attribute};
@@ -17,6 +17,7 @@ use crate::web::api::query;
 use crate::web::body::declared_bytes;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::ui::form::Form;
+use crate::web::console::ui::layout::Document;
 use crate::web::console::ui::paths;
 use crate::web::console::{PageResult, command, redirect};
 use crate::web::http_error::HttpError;
@@ -54,7 +55,7 @@ pub(in crate::web) fn check_allowed(
     Ok(())
 }
 
-fn page(web: &Web, caller: &Caller, event: &EventFields<'_>, form: &Form<'_>) -> Html<String> {
+fn page(web: &Web, caller: &Caller, event: &EventFields<'_>, form: &Form<'_>) -> Document {
     let main = html! {
         p { "To publish it later or repeatedly, " a href=(paths::topic(event.topic, "/schedule")) { "schedule an event" } "." }
         form method="post" action=(paths::topic(event.topic, "/publish")) {

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use highwater_filter::{FieldPath, Filter, Part};
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::decoded;
 use super::payload::highlight;
@@ -44,7 +44,7 @@ pub(in crate::web) struct EventTable<'a> {
 }
 
 impl EventTable<'_> {
-    pub(in crate::web) fn head(self) -> Markup {
+    pub(in crate::web) fn head(self) -> Html {
         let has_letters = dead_letters::is_topic(self.topic);
         html! {
             tr {
@@ -59,7 +59,7 @@ impl EventTable<'_> {
         }
     }
 
-    pub(in crate::web) fn row(self, partition: u32, event: &DecodedRecord) -> Markup {
+    pub(in crate::web) fn row(self, partition: u32, event: &DecodedRecord) -> Html {
         let record = &event.stored;
         let (offset, has_letters) = (record.offset, dead_letters::is_topic(self.topic));
         let origin = if has_letters { Origin::from_headers(record) } else { None };
@@ -99,7 +99,7 @@ impl EventTable<'_> {
     }
 
     /// Renders a cell for each chosen field, unless the event has none of them.
-    fn field_cells(self, event: &DecodedRecord) -> Option<Markup> {
+    fn field_cells(self, event: &DecodedRecord) -> Option<Html> {
         let last = self.columns.len().checked_sub(1)?;
         let value = event.readable_value()?;
         let json = std::str::from_utf8(&value).ok()?;
@@ -133,7 +133,7 @@ impl EventTable<'_> {
 
     /// Renders a dead letter's state, and a checkbox if the caller may return it. A queue's letter
     /// links to its queue instead.
-    fn state(self, partition: u32, offset: i64, origin: Option<&Origin>) -> Markup {
+    fn state(self, partition: u32, offset: i64, origin: Option<&Origin>) -> Html {
         if let Some(origin) = origin.filter(|it| it.is_queue(self.web, self.caller, self.topic)) {
             return html! { a.letter-state href=(paths::queue(&origin.group, "")) { "queue" } };
         }
@@ -147,7 +147,7 @@ impl EventTable<'_> {
     }
 
     /// Renders the start of a key, value or header, or else the text around its first match.
-    fn excerpt(self, part: Part<'_>, bytes: Option<&[u8]>) -> Markup {
+    fn excerpt(self, part: Part<'_>, bytes: Option<&[u8]>) -> Html {
         let Some(bytes) = bytes else { return html! { span.none { "none" } } };
         // Avro and Protobuf values that were not decoded are often valid UTF-8 by chance.
         let Some(text) = std::str::from_utf8(bytes).ok().filter(|it| !it.starts_with('\0')) else {
@@ -164,7 +164,7 @@ impl EventTable<'_> {
     }
 
     /// Renders the headers that the search matches, which a row does not show otherwise.
-    fn matching_headers(self, record: &v1::FetchedRecord) -> Markup {
+    fn matching_headers(self, record: &v1::FetchedRecord) -> Html {
         let is_marked = |header: &&v1::Header| {
             let text = header.value.as_deref().and_then(|it| std::str::from_utf8(it).ok());
             text.is_some_and(|text| !self.filter.marks(Part::Header(&header.key), text).is_empty())

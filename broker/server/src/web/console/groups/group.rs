@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{group_changes, list, progress};
 use crate::service::{
@@ -114,7 +114,7 @@ fn backlog(report: &GroupReport, statistics: Option<&GroupStatistics>) -> Backlo
     }
 }
 
-fn charts(history: &History, backlog: &Backlog) -> Markup {
+fn charts(history: &History, backlog: &Backlog) -> Html {
     // The newest sample may be older than the figures above the chart, and would contradict them.
     let ending_at = |measure, current: Option<f64>| {
         let mut values = history.series(measure);
@@ -140,7 +140,7 @@ fn charts(history: &History, backlog: &Backlog) -> Markup {
     }
 }
 
-fn status_summary(report: &GroupReport, backlog: &Backlog) -> Markup {
+fn status_summary(report: &GroupReport, backlog: &Backlog) -> Html {
     let mut waits: BTreeMap<&str, i64> = BTreeMap::new();
     for it in &report.partitions {
         let is_waiting = it.lag != Some(0) || it.flow == ConsumptionState::HeldBack;
@@ -190,7 +190,7 @@ fn status_summary(report: &GroupReport, backlog: &Backlog) -> Markup {
     }
 }
 
-fn partitions(report: &GroupReport) -> Markup {
+fn partitions(report: &GroupReport) -> Html {
     let client_ids: HashMap<&str, &str> =
         report.members.iter().map(|it| (it.member_id.as_str(), it.client_id.as_str())).collect();
     let member = |it: &PartitionReport| match client_ids.get(it.member_id.as_str()) {
@@ -230,7 +230,7 @@ fn partitions(report: &GroupReport) -> Markup {
     }
 }
 
-fn members(members: &[v1::GroupMember]) -> Markup {
+fn members(members: &[v1::GroupMember]) -> Html {
     html! {
         table.stack {
             (head(&[

@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use highwater_wire::shell;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::list;
 use crate::service::{Action, GroupReport};
@@ -30,7 +30,7 @@ use crate::web::positions;
 const RESET_FIELDS: [&str; 5] = ["topic", "to", "zone", "topic_id", OFFSETS];
 
 /// Renders the changes that the caller may make to a group.
-pub(in crate::web) fn sections(web: &Web, caller: &Caller, report: &GroupReport) -> Markup {
+pub(in crate::web) fn sections(web: &Web, caller: &Caller, report: &GroupReport) -> Html {
     let group = &report.group;
     let topics: BTreeSet<&str> = report.partitions.iter().map(|it| it.topic.as_str()).collect();
     html! {
@@ -51,7 +51,7 @@ pub(in crate::web) fn sections(web: &Web, caller: &Caller, report: &GroupReport)
     }
 }
 
-fn reset_form(form: &Form<'_>, group: &str, topics: &BTreeSet<&str>) -> Markup {
+fn reset_form(form: &Form<'_>, group: &str, topics: &BTreeSet<&str>) -> Html {
     let options: Vec<(&str, &str)> = topics.iter().map(|topic| (*topic, *topic)).collect();
     let hint = "start, end, an offset, or a time such as 2026-01-31 12:00 or -15m";
     html! {
@@ -189,7 +189,7 @@ pub(in crate::web) async fn preview_reset(
     Ok(web.page(&caller, "/groups", &format!("Reset {group}"), main).into_response())
 }
 
-fn changes(offsets: &[v1::CommittedOffset], before: &HashMap<u32, i64>) -> Markup {
+fn changes(offsets: &[v1::CommittedOffset], before: &HashMap<u32, i64>) -> Html {
     html! {
         table.stack {
             (head(&[Text("Topic"), Number("Partition"), Number("From"), Number("To"), Text("Effect")]))
@@ -341,7 +341,7 @@ pub(in crate::web) async fn delete(
     Ok(redirect("/groups?done=deleted"))
 }
 
-fn crumbs(group: &str) -> Markup {
+fn crumbs(group: &str) -> Html {
     html! {
         p.crumbs { a href="/groups" { "Consumer groups" } " / " a href=(list::path(group)) { (group) } }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::progress;
 use crate::service::{Backlog, GroupStatistics, Lag, Statistics};
@@ -45,11 +45,11 @@ pub(in crate::web) fn lag(lag: Lag) -> String {
 }
 
 /// The lag, followed by the events that open transactions hide.
-pub(in crate::web) fn events_behind(backlog: Backlog) -> Markup {
+pub(in crate::web) fn events_behind(backlog: Backlog) -> Html {
     html! { (lag(backlog.lag)) (held_back(backlog.held_back)) }
 }
 
-pub(super) fn held_back(events: u64) -> Markup {
+pub(super) fn held_back(events: u64) -> Html {
     html! { @if events > 0 { " " span.detail { "+ " (number(events)) " held back" } } }
 }
 
@@ -63,7 +63,7 @@ pub(in crate::web) fn time_lag(lag: Option<i64>, lag_ms: Option<i64>) -> String 
 }
 
 /// Warns that a list of groups is incomplete, if it is.
-pub(in crate::web) fn missing_notice(statistics: &Statistics) -> Markup {
+pub(in crate::web) fn missing_notice(statistics: &Statistics) -> Html {
     html! {
         @if let Some(why) = &statistics.missing_groups {
             p.notice.busy { "Some groups may be missing: " (why) }
@@ -144,7 +144,7 @@ pub(in crate::web) async fn of_topic(
     web: &Web,
     caller: &Caller,
     topic: &str,
-) -> Result<Markup, HttpError> {
+) -> Result<Html, HttpError> {
     web.service.partitions().topic_for(&caller.principal, topic)?;
     let statistics = web.service.monitoring().statistics(&caller.principal).await;
     let all = statistics.readers(topic).count();
@@ -177,7 +177,7 @@ pub(in crate::web) async fn of_topic(
     })
 }
 
-fn cells(group: &GroupStatistics, backlog: Backlog) -> Markup {
+fn cells(group: &GroupStatistics, backlog: Backlog) -> Html {
     html! {
         td.number data-label="Members" { (number(group.members)) }
         td.number data-label="Events behind" { (events_behind(backlog)) }

@@ -1,6 +1,6 @@
 //! Puts a consumer group's progress into words.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::service::Progress;
 use crate::web::console::ui::rates::per_second;
@@ -17,7 +17,7 @@ pub(in crate::web) fn tone(progress: Progress) -> &'static str {
 }
 
 /// Renders a label, followed by the time or rate that belongs to it.
-pub(in crate::web) fn label(progress: Progress) -> Markup {
+pub(in crate::web) fn label(progress: Progress) -> Html {
     let since = |ms: i64| Some(html! { "since " (timestamp(ms - ms % 1_000)) });
     let (name, detail) = match progress {
         Progress::Unknown => ("unknown", None),

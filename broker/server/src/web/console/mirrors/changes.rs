@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use highwater_wire::shell;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::{patterns, verification};
@@ -165,7 +165,7 @@ fn render(
     form.respond(web.page(caller, "/mirrors", &title, main))
 }
 
-fn effect(mirror: &v1::Mirror, change: Change) -> Markup {
+fn effect(mirror: &v1::Mirror, change: Change) -> Html {
     let lag = mirror.lag().map_or_else(|| UNKNOWN.to_owned(), number);
     html! {
         @match change {

@@ -6,7 +6,7 @@ use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::Response;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::mirror::{figures, state_badge};
 use super::patterns;
@@ -48,7 +48,7 @@ fn render(
     web: &Web,
     caller: &Caller,
     listed: &v1::ListMirrorsResponse,
-    notice: Markup,
+    notice: Html,
     form: &Form<'_>,
 ) -> Response {
     let sources: Vec<_> =
@@ -84,7 +84,7 @@ fn render(
     form.respond(web.page(caller, "/mirrors", "Mirrors", main))
 }
 
-fn rows(mirrors: &[v1::Mirror]) -> Markup {
+fn rows(mirrors: &[v1::Mirror]) -> Html {
     html! {
         table.stack {
             (head(&[

@@ -8,7 +8,7 @@ use axum::http::Uri;
 use highwater_wire::quantity::format_duration;
 use highwater_wire::shell;
 use highwater_wire::v1::{self, MirroredTopicState};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::verification;
 use crate::service::Action;
@@ -73,7 +73,7 @@ pub(super) async fn show(
 }
 
 /// Renders the state of a mirror or of one of its topics.
-pub(super) fn state_badge(state: &str) -> Markup {
+pub(super) fn state_badge(state: &str) -> Html {
     let tone = match state {
         "mirroring" => Tone::Good,
         "catching-up" | "stopping" => Tone::Busy,
@@ -106,7 +106,7 @@ fn cell(applies: bool, value: Option<String>) -> String {
     if applies { value.unwrap_or_else(|| UNKNOWN.to_owned()) } else { "-".to_owned() }
 }
 
-fn actions(mirror: &v1::Mirror) -> Markup {
+fn actions(mirror: &v1::Mirror) -> Html {
     let path = |end| paths::mirror(&mirror.name, end);
     html! {
         div.actions {
@@ -122,7 +122,7 @@ fn actions(mirror: &v1::Mirror) -> Markup {
     }
 }
 
-fn summary(mirror: &v1::Mirror) -> Markup {
+fn summary(mirror: &v1::Mirror) -> Html {
     html! {
         @if mirror.is_stopped() {
             p.notice { "Copying has stopped, and the topics accept writes. Restart their clients against this cluster." }
@@ -136,7 +136,7 @@ fn summary(mirror: &v1::Mirror) -> Markup {
     }
 }
 
-fn properties(mirror: &v1::Mirror) -> Markup {
+fn properties(mirror: &v1::Mirror) -> Html {
     let source = &mirror.source_cluster_id;
     parts::properties(&[
         ("Patterns", html! { code { (mirror.patterns.join(" ")) } }),
@@ -156,7 +156,7 @@ fn properties(mirror: &v1::Mirror) -> Markup {
     ])
 }
 
-fn problems(mirror: &v1::Mirror, is_blocking: bool) -> Markup {
+fn problems(mirror: &v1::Mirror, is_blocking: bool) -> Html {
     let all: Vec<_> = mirror.problems.iter().filter(|it| it.is_blocking == is_blocking).collect();
     html! {
         @if !all.is_empty() {
@@ -168,7 +168,7 @@ fn problems(mirror: &v1::Mirror, is_blocking: bool) -> Markup {
     }
 }
 
-fn topic_rows(topics: &[v1::MirroredTopic]) -> Markup {
+fn topic_rows(topics: &[v1::MirroredTopic]) -> Html {
     html! {
         table.stack {
             (head(&[

@@ -1,7 +1,7 @@
 //! Renders what a mirror's topics lack, before and after a switch.
 
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::web::console::ui::parts::{Tone, badge};
 use crate::web::console::ui::text::{number, timestamp};
@@ -9,7 +9,7 @@ use crate::web::console::ui::text::{number, timestamp};
 /// The most findings on a page. The CLI shows all of them.
 const FINDINGS_MAX: usize = 50;
 
-fn verdict_badge(verdict: &str) -> Markup {
+fn verdict_badge(verdict: &str) -> Html {
     let tone = match verdict {
         "complete" => Tone::Good,
         "incomplete" | "missing" => Tone::Bad,
@@ -20,7 +20,7 @@ fn verdict_badge(verdict: &str) -> Markup {
 }
 
 /// `None` means that the verification could not be read.
-pub(super) fn section(verification: Option<&v1::MirrorVerification>) -> Markup {
+pub(super) fn section(verification: Option<&v1::MirrorVerification>) -> Html {
     let Some(verification) = verification else {
         return html! { h2 { "Verification " (verdict_badge("unknown")) } p.none { "The topics could not be verified." } };
     };

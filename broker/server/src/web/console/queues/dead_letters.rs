@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use highwater_wire::dead_letter;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(in crate::web) use crate::service::is_dead_letter_topic as is_topic;
 use crate::service::{Action, LetterCounts, ReturnedLetters, add_letter_outcome};
@@ -62,7 +62,7 @@ impl Origin {
     }
 
     /// Renders a link to the original event.
-    pub(in crate::web) fn link(&self) -> Markup {
+    pub(in crate::web) fn link(&self) -> Html {
         let Self { topic, partition, offset, .. } = self;
         html! { a href=(paths::event(topic, *partition, *offset)) { (topic) " " (partition) ":" (offset) } }
     }
@@ -109,7 +109,7 @@ impl LetterState {
 }
 
 /// Renders a letter's state, which may be unknown.
-pub(in crate::web) fn badge(state: Option<LetterState>) -> Markup {
+pub(in crate::web) fn badge(state: Option<LetterState>) -> Html {
     let name = state.map_or(UNKNOWN, LetterState::name);
     let label = if state == Some(LetterState::Returned) { "redriven" } else { name };
     html! { span.letter-state data-state=(name) { (label) } }
@@ -137,7 +137,7 @@ pub(in crate::web) fn queues_of(web: &Web, caller: &Caller, topic: &str) -> Vec<
 }
 
 /// Points to the queues that write a topic's letters, and carries the user's search over to them.
-pub(in crate::web) fn queue_notices(queues: &[String], search: &str) -> Markup {
+pub(in crate::web) fn queue_notices(queues: &[String], search: &str) -> Html {
     html! {
         @for queue in queues.iter().take(QUEUES_SHOWN_MAX) {
             p.notice {
@@ -156,7 +156,7 @@ pub(in crate::web) fn tabs(
     counts: Option<LetterCounts>,
     current: Option<LetterState>,
     selection: &str,
-) -> Markup {
+) -> Html {
     let tabs = [
         (None, "All", counts.map(|it| it.all)),
         (Some(LetterState::Waiting), "Waiting", counts.map(|it| it.waiting)),

@@ -1,13 +1,13 @@
 //! What the pages of one queue share: the heading, the actions and the tabs.
 
 use axum::http::StatusCode;
-use axum::response::Html;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::service::Action;
 use crate::web::Web;
 use crate::web::caller::Caller;
+use crate::web::console::ui::layout::Document;
 use crate::web::console::ui::text::count;
 use crate::web::console::ui::{parts, paths};
 use crate::web::http_error::HttpError;
@@ -64,12 +64,7 @@ pub(super) fn amount(number: u64, noun: &str) -> String {
 }
 
 /// Renders a form with one button. `message` is the partition and offset that it applies to.
-pub(super) fn button(
-    queue: &str,
-    action: &str,
-    message: Option<(u32, i64)>,
-    label: &str,
-) -> Markup {
+pub(super) fn button(queue: &str, action: &str, message: Option<(u32, i64)>, label: &str) -> Html {
     html! {
         form method="post" action=(paths::queue(queue, "")) {
             input type="hidden" name="action" value=(action);
@@ -88,8 +83,8 @@ pub(super) fn tab(
     caller: &Caller,
     queue: &v1::Queue,
     label: &str,
-    content: Markup,
-) -> Html<String> {
+    content: Html,
+) -> Document {
     let name = &queue.name;
     let main = html! {
         p.crumbs { a href="/queues" { "Queues" } }
@@ -121,8 +116,8 @@ pub(super) fn task(
     caller: &Caller,
     queue: &str,
     title: &str,
-    content: Markup,
-) -> Html<String> {
+    content: Html,
+) -> Document {
     let main = html! {
         p.crumbs { a href=(paths::queue(queue, "")) { (queue) } }
         h1 { (title) }

@@ -9,7 +9,7 @@ use axum::response::Response;
 use highwater_wire::v1::{
     self, DeadLetterServiceProcessRequest as Request, DeadLetterServiceProcessResponse as Outcome,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::{self, amount};
 use super::messages::{age, key_cell, next_link, search_form, search_hints, value_cell};
@@ -52,7 +52,7 @@ pub(super) fn result_url(queue: &str, done: &Outcome) -> String {
     paths::queue(queue, &format!("/dead-letters?done={state}{}", String::from_iter(results)))
 }
 
-fn report(parameters: &Parameters) -> Result<Markup, HttpError> {
+fn report(parameters: &Parameters) -> Result<Html, HttpError> {
     let Some(done) = parameters.text("done") else { return Ok(html! {}) };
     let mut sentences = Vec::new();
     for (name, text) in RESULTS {
@@ -137,7 +137,7 @@ pub(super) async fn show(
     Ok(form.respond(frame::tab(&web, &caller, &queue, "Dead letters", content)))
 }
 
-fn selection_form(path: &str, search: &str) -> Markup {
+fn selection_form(path: &str, search: &str) -> Html {
     html! {
         form.letter-actions id=(SELECTION_FORM) method="get" action={ (path) "/confirm" } {
             label.check hidden { input type="checkbox"; "Select this page" }
@@ -157,7 +157,7 @@ pub(super) fn letter_table(
     queue: &v1::Queue,
     letters: &[v1::DeadLetter],
     has_actions: bool,
-) -> Markup {
+) -> Html {
     let (topic, now_ms) = (frame::setting(queue, "dead_letter_topic"), web.service.clock.wall_ms());
     let confirm = paths::queue(&queue.name, "/dead-letters/confirm");
     let rows = html! {

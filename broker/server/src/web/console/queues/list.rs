@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use highwater_wire::queue::matches_search;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::states;
 use crate::service::{Action, Statistics};
@@ -75,12 +75,12 @@ pub(in crate::web) async fn of_topic(
     web: &Web,
     caller: &Caller,
     topic: &str,
-) -> Result<Markup, HttpError> {
+) -> Result<Html, HttpError> {
     let list = list(web, caller, Selection { topic, ..Selection::default() }).await?;
     Ok(html! { (list) p { (new_link(web, caller, topic)) } })
 }
 
-fn new_link(web: &Web, caller: &Caller, topic: &str) -> Markup {
+fn new_link(web: &Web, caller: &Caller, topic: &str) -> Html {
     html! {
         @if web.may(caller, Action::CreateSomeQueue) {
             a.button.primary href={ "/new-queue" @if !topic.is_empty() { "?topic=" (url_encode(topic)) } } { "New queue" }
@@ -120,7 +120,7 @@ async fn select(
     Ok(v1::SearchQueuesResponse { queues, has_more })
 }
 
-async fn list(web: &Web, caller: &Caller, selection: Selection<'_>) -> Result<Markup, HttpError> {
+async fn list(web: &Web, caller: &Caller, selection: Selection<'_>) -> Result<Html, HttpError> {
     let statistics = web.service.monitoring().statistics(&caller.principal).await;
     let page = select(web, caller, &statistics, selection).await?;
     let last = page.queues.last().filter(|_| page.has_more);
@@ -152,7 +152,7 @@ async fn list(web: &Web, caller: &Caller, selection: Selection<'_>) -> Result<Ma
     })
 }
 
-fn row(status: &v1::QueueStatus, statistics: &Statistics) -> Option<Markup> {
+fn row(status: &v1::QueueStatus, statistics: &Statistics) -> Option<Html> {
     let (summary, outcomes) = (status.summary.as_ref()?, status.outcomes?);
     let (queue, counts) = (summary.queue.as_ref()?, summary.counts?);
     let sum = |count: u64| partial_sum(count, summary.partitions_missing as usize, number);

@@ -8,7 +8,7 @@ use axum::response::Response;
 use highwater_filter::Filter;
 use highwater_wire::queue::message_state_name;
 use highwater_wire::v1::{self, QueueMessageState};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::{self, button};
 use crate::web::Web;
@@ -77,7 +77,7 @@ pub(super) async fn show(
     Ok(form.respond(frame::tab(&web, &caller, &queue, "Events", content)))
 }
 
-pub(super) fn search_form(form: &Form<'_>, path: &str) -> Markup {
+pub(super) fn search_form(form: &Form<'_>, path: &str) -> Html {
     html! {
         form.filter method="get" action=(path) role="search" {
             (form.text("search", "Search").search().argument("filter").placeholder("text, key=customer-7 or json.total>=100"))
@@ -88,7 +88,7 @@ pub(super) fn search_form(form: &Form<'_>, path: &str) -> Markup {
 }
 
 /// Explains why a search may have found nothing.
-pub(super) fn search_hints(search: &str) -> Markup {
+pub(super) fn search_hints(search: &str) -> Html {
     html! {
         @if let Ok(filter) = Filter::parse(search) {
             @for hint in filter.hints() { " " (hint) }
@@ -96,7 +96,7 @@ pub(super) fn search_hints(search: &str) -> Markup {
     }
 }
 
-pub(super) fn next_link(path: &str, search: &str, from: &str) -> Markup {
+pub(super) fn next_link(path: &str, search: &str, from: &str) -> Html {
     html! {
         nav.pages aria-label="Pages" {
             a rel="next" href={ (path) "?search=" (url_encode(search)) "&from=" (from) } {
@@ -106,11 +106,11 @@ pub(super) fn next_link(path: &str, search: &str, from: &str) -> Markup {
     }
 }
 
-pub(super) fn key_cell(key: Option<&[u8]>) -> Markup {
+pub(super) fn key_cell(key: Option<&[u8]>) -> Html {
     html! { td data-label="Key" { (excerpt(&String::from_utf8_lossy(key.unwrap_or_default()), KEY_CHARS_MAX)) } }
 }
 
-pub(super) fn value_cell(value: Option<&v1::ValuePreview>) -> Markup {
+pub(super) fn value_cell(value: Option<&v1::ValuePreview>) -> Html {
     html! {
         td.value data-label="Value" { @match value.map(|it| std::str::from_utf8(&it.prefix)) {
             Some(Ok(text)) => code { (excerpt(text, VALUE_CHARS_MAX)) },
@@ -134,7 +134,7 @@ pub(super) fn message_table(
     caller: &Caller,
     queue: &v1::Queue,
     messages: &[v1::BrowsedMessage],
-) -> Markup {
+) -> Html {
     let (may_change, now_ms) = (frame::may_change(web, caller, queue), web.service.clock.wall_ms());
     let has_values = messages.iter().any(|it| it.value.is_some());
     let mut columns = vec![Text("Event"), Text("Key")];
@@ -179,7 +179,7 @@ pub(super) fn message_table(
     table("Unfinished events", rows)
 }
 
-fn state(message: &v1::UnfinishedMessage) -> Markup {
+fn state(message: &v1::UnfinishedMessage) -> Html {
     let tone = match message.state() {
         QueueMessageState::InFlight => Tone::Good,
         QueueMessageState::Delayed | QueueMessageState::DeadLettering => Tone::Busy,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::Uri;
 use highwater_wire::v1::{self, QueueMessageState, QueuePartitionState};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::{self, amount, button};
 use super::messages::{age, message_table};
@@ -111,7 +111,7 @@ async fn blocking_transactions(
     caller: &Caller,
     topic: &str,
     partitions: &[v1::QueuePartition],
-) -> Markup {
+) -> Html {
     if !partitions.iter().any(|it| it.state() == QueuePartitionState::BlockedByTransaction) {
         return html! {};
     }
@@ -124,7 +124,7 @@ async fn blocking_transactions(
     }
 }
 
-fn charts(history: &History) -> Markup {
+fn charts(history: &History) -> Html {
     let chart = |title, format: fn(f64) -> String, measures: [(&'static str, Measure); 3]| {
         let series = measures.map(|(name, measure)| Series::new(name, history.series(measure)));
         Chart { title, interval: HISTORY_INTERVAL, format, series: series.into() }
@@ -206,7 +206,7 @@ fn failures(
     counts: &v1::QueueCounts,
     outcomes: &v1::QueueOutcomes,
     may_change: bool,
-) -> Markup {
+) -> Html {
     html! {
         @if counts.stuck > 0 {
             div.notice.bad {
@@ -228,7 +228,7 @@ fn failures(
     }
 }
 
-fn worker_table(workers: &[v1::QueueWorker]) -> Markup {
+fn worker_table(workers: &[v1::QueueWorker]) -> Html {
     let rows = html! {
         table {
             (head(&[Text("Worker"), Number("In flight")]))
@@ -249,7 +249,7 @@ fn worker_table(workers: &[v1::QueueWorker]) -> Markup {
 fn partition_table(
     queue: &v1::Queue,
     mut partitions: Vec<(v1::QueuePartition, v1::QueueOutcomes)>,
-) -> Markup {
+) -> Html {
     use QueuePartitionState::{CaughtUp, Flowing, LeaderMissing};
     if partitions.len() > ROWS_MAX {
         partitions.sort_by_key(|(it, _)| matches!(it.state(), CaughtUp | Flowing));
@@ -290,7 +290,7 @@ fn partition_table(
     html! { (table("Partitions", rows)) (omitted(partitions.len())) }
 }
 
-fn omitted(rows: usize) -> Markup {
+fn omitted(rows: usize) -> Html {
     html! {
         @if rows > ROWS_MAX {
             p.none { (number(rows - ROWS_MAX)) " more; " code { "broker-cli queue describe" } " lists them." }

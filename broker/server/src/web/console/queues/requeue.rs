@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::Response;
 use highwater_wire::v1::{self, DeadLetterAction};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::dead_letters::{self, LetterState, Origin};
 use crate::service::{Action, LetterCounts, Page, ReturnedLetters, offset_range, requeue_group_of};
@@ -36,7 +36,7 @@ fn path(topic: &str) -> String {
 }
 
 /// Renders the checkbox that selects a letter.
-pub(in crate::web) fn checkbox(partition: u32, offset: i64) -> Markup {
+pub(in crate::web) fn checkbox(partition: u32, offset: i64) -> Html {
     html! {
         input type="checkbox" form=(SELECTION_FORM) name="letter" value={ (partition) ":" (offset) }
             aria-label={ "Select " (partition) ":" (offset) };
@@ -50,7 +50,7 @@ pub(in crate::web) fn buttons(
     topic: &v1::Topic,
     counts: Option<LetterCounts>,
     page: &Page,
-) -> Markup {
+) -> Html {
     let origins: Vec<_> =
         page.records.iter().filter_map(|(_, it)| Origin::from_headers(&it.stored)).collect();
     let is_offered = match origins.is_empty() {
@@ -80,7 +80,7 @@ pub(in crate::web) fn link(
     partition: u32,
     offset: i64,
     state: Option<LetterState>,
-) -> Markup {
+) -> Html {
     let is_returned = state == Some(LetterState::Returned);
     html! {
         a.button href={ (path(topic)) "?letter=" (partition) ":" (offset) @if is_returned { "&again=true" } } {
@@ -90,7 +90,7 @@ pub(in crate::web) fn link(
 }
 
 /// Renders the result of a request from the redirect's `returned` parameter.
-pub(in crate::web) fn report(parameter: &str) -> Markup {
+pub(in crate::web) fn report(parameter: &str) -> Html {
     let numbers: Option<Vec<i64>> =
         parameter.split('-').map(|it| it.parse::<u32>().ok().map(i64::from)).collect();
     let Some(&[returned, rejected, more, ref rest @ ..]) = numbers.as_deref() else {
@@ -222,7 +222,7 @@ async fn preview(
     letters: &BTreeSet<(u32, i64)>,
     returned: &ReturnedLetters,
     is_again: bool,
-) -> Result<(u64, Markup), HttpError> {
+) -> Result<(u64, Html), HttpError> {
     let (mut due, mut rows) = (0, Vec::new());
     for &(partition, offset) in letters {
         let record = lookup::find(web, caller, topic, partition, offset).await?;

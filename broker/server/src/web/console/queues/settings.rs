@@ -10,7 +10,7 @@ use highwater_wire::feature_level;
 use highwater_wire::shell;
 use highwater_wire::v1;
 use highwater_wire::v1::loss_service_preview_request::Change;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::{self, QUEUE_ID};
 use super::settings_losses::{self, DISCARD};
@@ -106,7 +106,7 @@ fn known_fields(others: &[&'static str]) -> Vec<&'static str> {
 }
 
 /// Renders the settings. A text field is empty if it has its default.
-fn sections(form: &Form<'_>, queue: &str, overrides: &BTreeMap<String, String>) -> Markup {
+fn sections(form: &Form<'_>, queue: &str, overrides: &BTreeMap<String, String>) -> Html {
     let defaults = QueueSettings::defaults(queue).to_map();
     let default = |key: &str| defaults.get(key).map_or("", String::as_str);
     let value = |&(key, _, _, choices): &Setting| match overrides.get(key) {
@@ -237,7 +237,7 @@ fn render(
     caller: &Caller,
     queue: &v1::Queue,
     form: &Form<'_>,
-    outcome: Markup,
+    outcome: Html,
 ) -> Response {
     let content = html! {
         (outcome)

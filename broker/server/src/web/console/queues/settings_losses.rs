@@ -1,7 +1,7 @@
 //! The confirmation of queue settings that delete or pass over events.
 
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::amount;
 use crate::findings::Kind;
@@ -22,7 +22,7 @@ pub(super) fn ask(
     action: &str,
     cancel: &str,
     can_keep: bool,
-) -> Option<Markup> {
+) -> Option<Html> {
     let mut others = preview.clone();
     let unmatched =
         others.losses.extract_if(.., |it| it.kind == Kind::UnmatchedMessages.name()).last();

@@ -2,7 +2,7 @@
 
 use highwater_wire::queue::state_name;
 use highwater_wire::v1::{self, QueuePartitionState as State};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::web::console::ui::parts::{Tone, badge};
 use crate::web::console::ui::text::number;
@@ -41,7 +41,7 @@ fn meaning(state: State) -> (Tone, &'static str) {
     }
 }
 
-pub(super) fn of_partition(state: State) -> Markup {
+pub(super) fn of_partition(state: State) -> Html {
     badge(meaning(state).0, state_name(state).trim_end_matches(" until"))
 }
 
@@ -50,7 +50,7 @@ fn is_topic_deleted(summary: &v1::QueueSummary) -> bool {
 }
 
 /// Renders a queue's state, and the failures that this state would hide.
-pub(super) fn of_queue(summary: &v1::QueueSummary, outcomes: &v1::QueueOutcomes) -> Markup {
+pub(super) fn of_queue(summary: &v1::QueueSummary, outcomes: &v1::QueueOutcomes) -> Html {
     let (state, counts) = (summary.state(), summary.counts.unwrap_or_default());
     let failures = [
         (Tone::Bad, if state == State::Stuck { 0 } else { counts.stuck }, "stuck"),

@@ -7,7 +7,7 @@ use axum::http::Uri;
 use axum::response::Response;
 use highwater_wire::schedule::listed_state;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::schedule::{cancel_link, due, later_times, rule, state_badge};
 use crate::service::{Action, is_internal};
@@ -75,7 +75,7 @@ pub(in crate::web) async fn of_topic(
     web: &Web,
     caller: &Caller,
     topic: &str,
-) -> Result<Markup, HttpError> {
+) -> Result<Html, HttpError> {
     let list = list(web, caller, Selection { topic, ..Selection::default() }).await?;
     Ok(html! {
         @if web.may(caller, Action::Publish(topic)) && !is_internal(topic) {
@@ -85,7 +85,7 @@ pub(in crate::web) async fn of_topic(
     })
 }
 
-async fn list(web: &Web, caller: &Caller, selection: Selection<'_>) -> Result<Markup, HttpError> {
+async fn list(web: &Web, caller: &Caller, selection: Selection<'_>) -> Result<Html, HttpError> {
     let Selection { topic, prefix, state, kind, from } = selection;
     if KINDS.iter().all(|(known, _)| *known != kind) {
         return Err(HttpError::invalid("kind", "must be recurring, or empty"));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::Uri;
-use axum::response::{Html, Response};
+use axum::response::Response;
 use maud::html;
 
 use super::schedule::is_cancellable;
@@ -17,6 +17,7 @@ use crate::web::caller::{Caller, PathParams};
 use crate::web::console::events::publish::check_allowed;
 use crate::web::console::events::publish::fields::{EVENT_FIELDS, EventFields, attribute};
 use crate::web::console::ui::form::Form;
+use crate::web::console::ui::layout::Document;
 use crate::web::console::ui::text::{rfc3339, url_encode};
 use crate::web::console::ui::{paths, typed_time};
 use crate::web::console::{PageResult, command, redirect};
@@ -65,7 +66,7 @@ pub(super) async fn show(
     Ok(page(&web, &caller, &event, &Form::default()))
 }
 
-fn page(web: &Web, caller: &Caller, event: &EventFields<'_>, form: &Form<'_>) -> Html<String> {
+fn page(web: &Web, caller: &Caller, event: &EventFields<'_>, form: &Form<'_>) -> Document {
     let main = html! {
         form method="post" action=(paths::topic(event.topic, "/schedule")) {
             fieldset.card {

@@ -9,7 +9,7 @@ use highwater_filter::{Filter, Part};
 use highwater_wire::schedule::{describe_recurrence, state_name};
 use highwater_wire::shell;
 use highwater_wire::v1::{self, ScheduleState};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::service::{Action, DecodedRecord, ScheduleDetail};
 use crate::web::Web;
@@ -24,7 +24,7 @@ use crate::web::console::{PageResult, command, redirect};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
-pub(super) fn state_badge(schedule: &v1::Schedule) -> Markup {
+pub(super) fn state_badge(schedule: &v1::Schedule) -> Html {
     let tone = match schedule.state() {
         ScheduleState::Published => Tone::Good,
         ScheduleState::Publishing => Tone::Busy,
@@ -36,7 +36,7 @@ pub(super) fn state_badge(schedule: &v1::Schedule) -> Markup {
     badge(tone, state_name(schedule.state()))
 }
 
-pub(super) fn due(web: &Web, schedule: &v1::Schedule) -> Markup {
+pub(super) fn due(web: &Web, schedule: &v1::Schedule) -> Html {
     let seconds = schedule.at_ms.saturating_sub(web.service.clock.wall_ms()) / 1_000;
     html! {
         (timestamp(schedule.at_ms))
@@ -44,13 +44,13 @@ pub(super) fn due(web: &Web, schedule: &v1::Schedule) -> Markup {
     }
 }
 
-pub(super) fn rule(recurring: Option<&v1::RecurrenceStatus>) -> Markup {
+pub(super) fn rule(recurring: Option<&v1::RecurrenceStatus>) -> Html {
     let rule = recurring.and_then(|it| it.recurrence.as_ref()).map(describe_recurrence);
     html! { @if let Some(rule) = rule { code { (rule) } } @else { "no" } }
 }
 
 /// Renders the occurrences that follow the next one.
-pub(super) fn later_times(recurring: Option<&v1::RecurrenceStatus>) -> Markup {
+pub(super) fn later_times(recurring: Option<&v1::RecurrenceStatus>) -> Html {
     let times = recurring.into_iter().flat_map(|it| it.next_at_ms.iter().skip(1));
     html! { @for at_ms in times { br; small { "then " (timestamp(*at_ms)) } } }
 }
@@ -65,7 +65,7 @@ pub(super) fn cancel_link(
     caller: &Caller,
     schedule: &v1::Schedule,
     recurs: bool,
-) -> Markup {
+) -> Html {
     html! {
         @if is_cancellable(schedule, recurs) && web.may(caller, Action::Publish(&schedule.topic)) {
             div.actions { a.button.danger href=(paths::schedule(&schedule.id, "/cancel")) { "Cancel…" } }
@@ -110,7 +110,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, uri: Uri) 
     Ok(web.page(&caller, "/schedules", &schedule.id, main))
 }
 
-fn contents(event: &DecodedRecord) -> Markup {
+fn contents(event: &DecodedRecord) -> Html {
     let record = &event.stored;
     let parts = [
         ("Value", "value", Part::Value, &record.value, event.value.as_deref()),

@@ -5,7 +5,7 @@
 use highwater_schemas::selector::Selector;
 use highwater_wire::shell;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::schema_text::type_name;
 use crate::service::{RecordPart, SchemaChoice};
@@ -102,7 +102,7 @@ impl SchemaOptions {
         part: RecordPart,
         form: &Form<'_>,
         fields: &Parameters,
-    ) -> Markup {
+    ) -> Html {
         let mut options: Vec<_> = self.of(part).collect();
         // An edited event can have an earlier version, or a schema of another subject.
         let other =

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use highwater_wire::shell;
 use highwater_wire::v1::SchemaServiceDeleteRequest as Deletion;
 use highwater_wire::v1::schema_service_list_versions_request::Filter;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::versions::{fetch_version, list_versions, read_name};
 use crate::web::Web;
@@ -22,7 +22,7 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
 /// Renders the link to the confirmation. Without `version`, it is for the whole subject.
-pub(super) fn link(subject: &str, version: Option<i32>, permanent: bool) -> Markup {
+pub(super) fn link(subject: &str, version: Option<i32>, permanent: bool) -> Html {
     let deletion = Deletion { subject: subject.to_owned(), version, permanent };
     html! { a.button.danger href=(url(&deletion)) { (title(&deletion)) } }
 }

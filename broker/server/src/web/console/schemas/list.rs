@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use highwater_wire::shell;
 use highwater_wire::v1::{self, DeletedFilter};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::schema_text::{deleted_badge, type_name};
 use super::{outcome, register, settings};
@@ -85,7 +85,7 @@ pub(in crate::web) async fn of_topic(
     web: &Web,
     caller: &Caller,
     topic: &str,
-) -> Result<Markup, CallError> {
+) -> Result<Html, CallError> {
     let prefix = format!("{topic}-");
     let is_of_topic = |name: &str| is_subject_of_topic(name, topic);
     let value_subject = format!("{topic}-value");
@@ -105,7 +105,7 @@ pub(in crate::web) async fn of_topic(
     })
 }
 
-fn getting_started(finding: &str, subject: &str) -> Markup {
+fn getting_started(finding: &str, subject: &str) -> Html {
     html! {
         p {
             (finding) " With a registered Avro, Protobuf or JSON schema, the console shows events as JSON and searches their fields. "
@@ -149,7 +149,7 @@ impl SubjectList {
         Ok(Self { subjects, next, default_level })
     }
 
-    fn render(&self) -> Markup {
+    fn render(&self) -> Html {
         let rows = html! {
             table.stack {
                 (head(&[
@@ -162,7 +162,7 @@ impl SubjectList {
         table("Subjects", rows)
     }
 
-    fn row(&self, subject: &v1::Subject) -> Markup {
+    fn row(&self, subject: &v1::Subject) -> Html {
         let Some(latest) = &subject.latest else { return html! {} };
         html! {
             tr {

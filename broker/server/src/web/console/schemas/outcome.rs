@@ -1,10 +1,10 @@
 //! The message after a change to the registry, which the redirect's parameter `done` selects.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::web::parameters::Parameters;
 
-pub(super) fn render(parameters: &Parameters) -> Markup {
+pub(super) fn render(parameters: &Parameters) -> Html {
     let text = match parameters.text("done") {
         Some("registered") => "The schema was registered.",
         Some("unchanged") => "The subject already has this schema, so no version was added.",

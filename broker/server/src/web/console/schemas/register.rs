@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::Uri;
-use axum::response::{Html, Response};
+use axum::response::Response;
 use highwater_schemas::selector::parse_reference;
 use highwater_wire::schema::LATEST_VERSION;
 use highwater_wire::shell;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::schema_text::FormattedText;
 use super::versions::fetch_version;
@@ -19,6 +19,7 @@ use crate::web::Web;
 use crate::web::api::query;
 use crate::web::caller::Caller;
 use crate::web::console::ui::form::Form;
+use crate::web::console::ui::layout::Document;
 use crate::web::console::ui::paths;
 use crate::web::console::ui::text::url_encode;
 use crate::web::console::{PageResult, command, redirect};
@@ -55,8 +56,8 @@ fn page(
     subject: &str,
     base: &v1::SchemaDefinition,
     form: &Form<'_>,
-    verdict: Markup,
-) -> Html<String> {
+    verdict: Html,
+) -> Document {
     let formatted = FormattedText::of_schema(base);
     let text = if formatted.is_truncated { &base.text } else { &formatted.text };
     let references =
@@ -148,7 +149,7 @@ async fn check(
     caller: &Caller,
     subject: &str,
     fields: &Parameters,
-) -> Result<Markup, HttpError> {
+) -> Result<Html, HttpError> {
     let request = v1::SchemaServiceCheckRequest {
         subject: subject.to_owned(),
         definition: Some(definition(fields)?),

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use highwater_wire::schema::LATEST_VERSION;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 use similar::{Change, ChangeTag, TextDiff};
 
 use super::schema_text::{FormattedText, deleted_badge};
@@ -63,7 +63,7 @@ pub(in crate::web) async fn show(
 }
 
 /// Renders the form that selects two versions.
-pub(in crate::web) fn form(subject: &str, from: i32, to: i32) -> Markup {
+pub(in crate::web) fn form(subject: &str, from: i32, to: i32) -> Html {
     html! {
         form.filter.compare method="get" action="/schemas/diff" {
             input type="hidden" name="name" value=(subject);
@@ -90,7 +90,7 @@ fn lines(definition: &v1::SchemaDefinition) -> FormattedText {
     lines
 }
 
-fn render(old: &v1::SchemaDefinition, new: &v1::SchemaDefinition) -> Markup {
+fn render(old: &v1::SchemaDefinition, new: &v1::SchemaDefinition) -> Html {
     let (old, new) = (lines(old), lines(new));
     let diff =
         TextDiff::configure().timeout(TIME_MAX).diff_lines(old.text.as_str(), new.text.as_str());
@@ -99,7 +99,7 @@ fn render(old: &v1::SchemaDefinition, new: &v1::SchemaDefinition) -> Markup {
     let (mut hunks, mut room, mut is_cut) = (Vec::new(), ROWS_MAX, false);
     for group in diff.grouped_ops(CONTEXT_LINES) {
         let mut changes = group.iter().flat_map(|op| diff.iter_changes(op));
-        let rows: Vec<Markup> = changes.by_ref().take(room).map(|it| row(&it)).collect();
+        let rows: Vec<Html> = changes.by_ref().take(room).map(|it| row(&it)).collect();
         room -= rows.len();
         hunks.push(html! { tbody { @for row in rows { (row) } } });
         if changes.next().is_some() {
@@ -124,7 +124,7 @@ fn render(old: &v1::SchemaDefinition, new: &v1::SchemaDefinition) -> Markup {
     }
 }
 
-fn row(change: &Change<&str>) -> Markup {
+fn row(change: &Change<&str>) -> Html {
     let line = change.value().trim_end_matches(['\r', '\n']);
     html! {
         tr {
@@ -159,7 +159,7 @@ mod tests {
         let page = render(&json("1"), &new).into_string();
         assert!(page.contains("<ins>+ reference &lt;a&gt;: s, version 2</ins>"), "{page}");
         assert!(page.contains("2 lines added, 0 removed"), "{page}");
-        assert!(render(&new, &new).0.contains("No differences"));
+        assert!(render(&new, &new).into_string().contains("No differences"));
     }
 
     #[test]

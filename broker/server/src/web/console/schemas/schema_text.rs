@@ -1,7 +1,7 @@
 //! Formats schemas and their attributes for the pages of the schema registry.
 
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::web::console::events::payload::{TEXT_BYTES_MAX, colour, indent};
 
@@ -17,7 +17,7 @@ pub(in crate::web) fn type_name(version: &v1::SchemaVersion) -> &'static str {
 }
 
 /// Marks a soft-deleted version.
-pub(in crate::web) fn deleted_badge(version: &v1::SchemaVersion) -> Markup {
+pub(in crate::web) fn deleted_badge(version: &v1::SchemaVersion) -> Html {
     html! { @if version.is_deleted { " " span.deleted { "deleted" } } }
 }
 
@@ -43,7 +43,7 @@ impl FormattedText {
         Self { text, is_truncated, is_json: true }
     }
 
-    pub(in crate::web) fn render(&self) -> Markup {
+    pub(in crate::web) fn render(&self) -> Html {
         // Colours multiply the size of the page.
         let is_coloured = self.is_json && self.text.len() <= TEXT_BYTES_MAX;
         html! {

@@ -8,7 +8,7 @@ use highwater_wire::schema::LATEST_VERSION;
 use highwater_wire::shell;
 use highwater_wire::v1;
 use highwater_wire::v1::schema_service_list_versions_request::Filter;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::schema_text::{FormattedText, deleted_badge, type_name};
 use super::versions::{fetch_version, list_versions, read_name};
@@ -104,7 +104,7 @@ pub(in crate::web) async fn show(
     Ok(web.page(&caller, "/schemas", name, main))
 }
 
-fn version_details(shown: &v1::SchemaVersion, previous: Option<&v1::SchemaVersion>) -> Markup {
+fn version_details(shown: &v1::SchemaVersion, previous: Option<&v1::SchemaVersion>) -> Html {
     let Some(definition) = &shown.definition else { return html! {} };
     html! {
         h2 { "Version " (shown.version) (deleted_badge(shown)) }
@@ -138,11 +138,11 @@ fn version_details(shown: &v1::SchemaVersion, previous: Option<&v1::SchemaVersio
     }
 }
 
-fn version_link(subject: &str, version: i32) -> Markup {
+fn version_link(subject: &str, version: i32) -> Html {
     html! { a href=(paths::schema_version(subject, version)) { (subject) ", version " (version) } }
 }
 
-fn referrer_list(referrers: &[v1::SchemaVersion]) -> Markup {
+fn referrer_list(referrers: &[v1::SchemaVersion]) -> Html {
     html! {
         ul.schema-links {
             @for it in referrers.iter().take(REFERRERS_MAX) {
@@ -154,7 +154,7 @@ fn referrer_list(referrers: &[v1::SchemaVersion]) -> Markup {
 }
 
 /// Renders one page of `versions`, from the index `first` on.
-fn version_table(versions: &[v1::SchemaVersion], first: usize, shown: i32) -> Markup {
+fn version_table(versions: &[v1::SchemaVersion], first: usize, shown: i32) -> Html {
     let rows = html! {
         table.stack {
             (head(&[Text("Version"), Text("ID"), Text("Type"), Text("Changes")]))

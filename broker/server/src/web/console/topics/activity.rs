@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use futures::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::topic::{Tab, TopicPage};
 use crate::service::{HISTORY_INTERVAL, History, Measure, Subject};
@@ -48,7 +48,7 @@ pub(in crate::web) async fn show(
 }
 
 /// Renders one section, or its error. One unavailable coordinator must not hide the others.
-fn section(id: &str, title: &str, content: Result<Markup, impl Into<HttpError>>) -> Markup {
+fn section(id: &str, title: &str, content: Result<Html, impl Into<HttpError>>) -> Html {
     let content = content.unwrap_or_else(|error| {
         let error: HttpError = error.into();
         html! { p.notice.busy { "This list is not available: " (error.detail) } }
@@ -66,7 +66,7 @@ fn rate_chart(history: &History) -> Chart<'static> {
 }
 
 /// Charts the groups and queues that have the most events waiting now.
-async fn backlog_chart(web: &Web, caller: &Caller, topic: &str) -> Markup {
+async fn backlog_chart(web: &Web, caller: &Caller, topic: &str) -> Html {
     let statistics = web.service.monitoring().statistics(&caller.principal).await;
     let mut readers = Vec::new();
     for (group, backlog) in statistics.readers(topic) {
@@ -97,7 +97,7 @@ async fn backlog_chart(web: &Web, caller: &Caller, topic: &str) -> Markup {
     html! { @if !readers.is_empty() { (chart) } }
 }
 
-fn producers(history: &History) -> Markup {
+fn producers(history: &History) -> Html {
     if history.producers.is_empty() {
         return html! { p.none { "No producer of the last hour is visible to you." } };
     }

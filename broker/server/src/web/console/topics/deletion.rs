@@ -9,7 +9,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use highwater_wire::shell;
 use highwater_wire::v1;
 use highwater_wire::v1::preview_loss_request::Change;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::partitions;
 use super::topic::{Tab, TopicPage};
@@ -32,7 +32,7 @@ const CONCURRENCY: usize = 16;
 /// By partition, the offset before which events are deleted.
 type Cuts = BTreeMap<u32, i64>;
 
-pub(in crate::web) fn trim_form(topic: &str, form: &Form<'_>) -> Markup {
+pub(in crate::web) fn trim_form(topic: &str, form: &Form<'_>) -> Html {
     html! {
         form.card method="post" action=(paths::topic(topic, "/trim")) {
             h2 { "Trim" }
@@ -152,7 +152,7 @@ async fn apply(
 }
 
 /// Renders what adding partitions does to a topic's queues.
-pub(in crate::web) fn warnings(warnings: &[String]) -> Markup {
+pub(in crate::web) fn warnings(warnings: &[String]) -> Html {
     html! { @for warning in warnings { p { strong { "Warning:" } " " (warning) "." } } }
 }
 

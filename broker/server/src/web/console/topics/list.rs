@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::service::topic_config::TieringConfig;
 use crate::service::{
@@ -174,10 +174,10 @@ fn rows(
     sums: &HashMap<String, TopicTotals>,
     remote: &HashMap<String, TopicTotals>,
     rates: &HashMap<String, TopicRates>,
-    marks: impl Fn(&TopicView) -> Markup,
+    marks: impl Fn(&TopicView) -> Html,
     sort: &str,
     link: impl Fn(&str) -> String,
-) -> Markup {
+) -> Html {
     html! {
         table.stack {
             thead { tr {

@@ -6,7 +6,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use highwater_wire::shell;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::deletion;
 use super::topic::{Tab, TopicPage};
@@ -66,7 +66,7 @@ async fn scrubs(page: &TopicPage<'_>) -> Result<Vec<v1::PartitionScrub>, HttpErr
 fn render(
     page: &TopicPage<'_>,
     scrubs: &[v1::PartitionScrub],
-    notice: Markup,
+    notice: Html,
     form: &Form<'_>,
 ) -> Response {
     let (topic, described) = (page.name(), &page.described);
@@ -112,7 +112,7 @@ fn render(
     form.respond(page.render(Tab::PARTITIONS, content))
 }
 
-fn partition_table(partitions: &[v1::Partition]) -> Markup {
+fn partition_table(partitions: &[v1::Partition]) -> Html {
     let list = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
     let state = |partition: &v1::Partition| match partition.state() {
         v1::PartitionState::Healthy => "healthy",
@@ -147,7 +147,7 @@ fn partition_table(partitions: &[v1::Partition]) -> Markup {
     }
 }
 
-fn tier_table(partitions: &[v1::RemotePartitionStatus], scrubs: &[v1::PartitionScrub]) -> Markup {
+fn tier_table(partitions: &[v1::RemotePartitionStatus], scrubs: &[v1::PartitionScrub]) -> Html {
     let scrub_state = |partition: u32| {
         let found = scrubs.binary_search_by_key(&partition, |scrub| scrub.partition);
         found.map_or("unknown", |at| scrubs[at].state_name())

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use highwater_wire::quantity::Quantity;
 use highwater_wire::shell;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::topic::{Tab, TopicPage};
 use crate::error::Argument;
@@ -128,7 +128,7 @@ pub(in crate::web) async fn show(
     Ok(render(&page, notice, &Form::default()))
 }
 
-fn render(page: &TopicPage<'_>, notice: Markup, form: &Form<'_>) -> Response {
+fn render(page: &TopicPage<'_>, notice: Html, form: &Form<'_>) -> Response {
     let (topic, set) = (page.name(), &page.view.config);
     let sections: &[Section] = if page.mirror.is_none() { &SECTIONS } else { &[] };
     let has_store = page.web.service.config.remote.is_configured();
@@ -158,7 +158,7 @@ fn render(page: &TopicPage<'_>, notice: Markup, form: &Form<'_>) -> Response {
     form.respond(page.render(Tab::SETTINGS, content))
 }
 
-fn settings_table<'a>(settings: impl Iterator<Item = (&'a String, &'a String)>) -> Markup {
+fn settings_table<'a>(settings: impl Iterator<Item = (&'a String, &'a String)>) -> Html {
     table(
         "Settings",
         html! { table {
@@ -179,7 +179,7 @@ fn settings_form(
     sections: &[Section],
     set: &BTreeMap<String, String>,
     form: &Form<'_>,
-) -> Markup {
+) -> Html {
     // A browser does not distinguish an empty value from a missing one.
     let value = |key: &str| match set.get(key).map(String::as_str) {
         Some("") => "[]".to_owned(),
@@ -228,7 +228,7 @@ impl FormKey {
     }
 }
 
-fn setting_field(form: &Form<'_>, key: &FormKey, label: &str, value: &str) -> Markup {
+fn setting_field(form: &Form<'_>, key: &FormKey, label: &str, value: &str) -> Html {
     let mut choices: Vec<(&str, &str)> = match key.name {
         "cleanup.policy" => POLICIES.into(),
         _ => key.words.iter().map(|word| (*word, *word)).collect(),

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
-use axum::response::Html;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::list::TopicTotals;
 use super::settings;
@@ -14,6 +13,7 @@ use crate::service::{Action, TopicView, is_internal};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::events::browse;
+use crate::web::console::ui::layout::Document;
 use crate::web::console::ui::rates::{self, TopicRates};
 use crate::web::console::ui::text::{partial_sum, size};
 use crate::web::console::ui::{parts, paths};
@@ -91,7 +91,7 @@ impl<'a> TopicPage<'a> {
         !is_internal(self.name()) && self.web.may(self.caller, action(self.name()))
     }
 
-    pub(in crate::web) fn render(&self, current: Tab, content: Markup) -> Html<String> {
+    pub(in crate::web) fn render(&self, current: Tab, content: Html) -> Document {
         let (name, totals) = (self.name(), self.totals());
         let tabs = Tab::ALL.into_iter().filter(|tab| *tab != Tab::EVENTS || self.has_events_tab());
         let tabs: Vec<_> = tabs.map(|tab| (tab.path(name), tab.1)).collect();
@@ -150,7 +150,7 @@ pub(in crate::web) async fn show(
     PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> Result<(StatusCode, Html<String>), HttpError> {
+) -> Result<(StatusCode, Document), HttpError> {
     let page = TopicPage::load(&web, &caller, &topic).await?;
     let query = request.uri().query().unwrap_or_default().to_owned();
     let (status, events) = browse::show(&web, &caller, &page.described, &query).await?;

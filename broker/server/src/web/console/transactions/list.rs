@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use highwater_wire::v1;
 use highwater_wire::views::transaction::transaction_state;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::transaction::{open_for, path, timeout};
 use crate::web::Web;
@@ -84,7 +84,7 @@ pub(in crate::web) async fn show(
     Ok(web.page(&caller, "/transactions", "Transactions", main))
 }
 
-fn rows(transactions: &[v1::TransactionDescription]) -> Markup {
+fn rows(transactions: &[v1::TransactionDescription]) -> Html {
     html! {
         table.stack {
             (head(&[

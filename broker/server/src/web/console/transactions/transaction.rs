@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use highwater_wire::shell;
 use highwater_wire::v1::{self, TransactionState};
 use highwater_wire::views::transaction::transaction_state;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::service::Action;
 use crate::web::Web;
@@ -80,7 +80,7 @@ pub(in crate::web) async fn show(
 }
 
 /// Explains what the state means for readers.
-fn summary(transaction: &v1::TransactionDescription) -> Markup {
+fn summary(transaction: &v1::TransactionDescription) -> Html {
     html! {
         p.notice.busy[transaction.started_at_ms.is_some()] {
             @if let Some(at) = transaction.started_at_ms { "The transaction began at " (timestamp(at)) ". " }
@@ -96,7 +96,7 @@ fn summary(transaction: &v1::TransactionDescription) -> Markup {
     }
 }
 
-fn partitions(transaction: &v1::TransactionDescription) -> Markup {
+fn partitions(transaction: &v1::TransactionDescription) -> Html {
     let mut by_topic: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for it in &transaction.partitions {
         by_topic.entry(&it.topic).or_default().push(it.partition.to_string());

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 
 use super::text::{UNKNOWN, duration};
 use crate::web::console::table;
@@ -54,20 +54,20 @@ impl<'a> Series<'a> {
     }
 }
 
-impl Render for Chart<'_> {
-    fn render(&self) -> Markup {
+impl ToHtml for Chart<'_> {
+    fn append_html_to(&self, output: &mut Output) {
         let samples = self.series.iter().map(|it| it.samples.len()).max().unwrap_or(0);
-        html! {
+        output.push(html! {
             section.panel.chart {
                 h2 { (self.title) }
                 @if samples == 0 { p.none { "No measurements yet." } } @else { (self.figure(samples)) }
             }
-        }
+        });
     }
 }
 
 impl Chart<'_> {
-    fn figure(&self, samples: usize) -> Markup {
+    fn figure(&self, samples: usize) -> Html {
         let step = samples.div_ceil(POINTS_MAX);
         let points = samples.div_ceil(step);
         let width = (points - 1).max(WIDTH_MIN);
@@ -125,7 +125,7 @@ fn axis_top(peak: f64) -> f64 {
 }
 
 /// Draws each run of known `points` and the area below it, from the right edge to the left.
-fn draw(points: &[Option<f64>], width: usize, top: f64) -> Markup {
+fn draw(points: &[Option<f64>], width: usize, top: f64) -> Html {
     let locate = |(index, value): (usize, &Option<f64>)| {
         value.map(|value| (width - index, HEIGHT * (1.0 - value / top)))
     };
@@ -147,7 +147,7 @@ mod tests {
 
     fn render(series: Vec<Series<'_>>) -> String {
         let interval = Duration::from_secs(5);
-        Chart { title: "Depth", interval, format: rounded, series }.render().into_string()
+        Chart { title: "Depth", interval, format: rounded, series }.to_html().into_string()
     }
 
     #[test]

@@ -5,9 +5,10 @@ use std::cell::Cell;
 
 use axum::extract::Request;
 use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse, Response};
-use maud::{Markup, Render, html};
+use axum::response::{IntoResponse, Response};
+use maud::{Html, Output, ToHtml, html};
 
+use super::layout::Document;
 use super::parts;
 use crate::web::Web;
 use crate::web::http_error::HttpError;
@@ -51,7 +52,7 @@ impl<'a> Form<'a> {
     }
 
     /// Responds with the page that holds this form, and with the status of its error.
-    pub(in crate::web) fn respond(&self, page: Html<String>) -> Response {
+    pub(in crate::web) fn respond(&self, page: Document) -> Response {
         (self.error.map_or(StatusCode::OK, HttpError::status), page).into_response()
     }
 
@@ -83,7 +84,7 @@ impl<'a> Form<'a> {
     }
 
     /// A checkbox, which submits `true`.
-    pub(in crate::web) fn checkbox(&self, name: &str, label: &str) -> Markup {
+    pub(in crate::web) fn checkbox(&self, name: &str, label: &str) -> Html {
         let is_checked = self.submitted.and_then(|fields| fields.text(name)) == Some("true");
         html! { label.check { input type="checkbox" name=(name) value="true" checked[is_checked]; (label) } }
     }
@@ -93,7 +94,7 @@ impl<'a> Form<'a> {
     pub(in crate::web) fn initial<'n>(
         &self,
         values: impl Iterator<Item = (&'n str, String)>,
-    ) -> Markup {
+    ) -> Html {
         let encode =
             || form_urlencoded::Serializer::new(String::new()).extend_pairs(values).finish();
         let submitted = self.submitted.and_then(|fields| fields.text(INITIAL));
@@ -101,7 +102,7 @@ impl<'a> Form<'a> {
     }
 
     /// Renders the error, unless a field has.
-    pub(in crate::web) fn alert(&self) -> Markup {
+    pub(in crate::web) fn alert(&self) -> Html {
         let error = self.error.filter(|_| !self.is_error_shown.replace(true));
         html! { @if let Some(error) = error { (parts::alert(error)) } }
     }
@@ -183,8 +184,8 @@ impl<'a> Field<'a> {
     }
 }
 
-impl Render for Field<'_> {
-    fn render(&self) -> Markup {
+impl ToHtml for Field<'_> {
+    fn append_html_to(&self, output: &mut Output) {
         let Self { name, is_required, .. } = *self;
         let submitted = self.form.submitted.and_then(|fields| fields.text(name));
         let value = submitted.unwrap_or(self.default);
@@ -201,7 +202,7 @@ impl Render for Field<'_> {
                     aria-invalid=[invalid] aria-describedby=[note] autofocus[is_invalid];
             }
         };
-        html! {
+        output.push(html! {
             div.field {
                 label for=(id) { (self.label) }
                 @match self.control {
@@ -232,14 +233,14 @@ impl Render for Field<'_> {
                     }
                 }
             }
-        }
+        });
     }
 }
 
 /// The question before a change that may destroy data.
 pub(in crate::web) struct Confirmation<'a> {
     /// What will happen, and what will be lost.
-    pub(in crate::web) effect: Markup,
+    pub(in crate::web) effect: Html,
     pub(in crate::web) is_destructive: bool,
     /// Where the answer is posted, and with which hidden fields.
     pub(in crate::web) action: &'a str,
@@ -249,7 +250,7 @@ pub(in crate::web) struct Confirmation<'a> {
     pub(in crate::web) cancel: &'a str,
 }
 
-pub(in crate::web) fn confirm(question: &Confirmation<'_>) -> Markup {
+pub(in crate::web) fn confirm(question: &Confirmation<'_>) -> Html {
     html! {
         div.notice .bad[question.is_destructive] role="status" { (question.effect) }
         form method="post" action=(question.action) {

@@ -1,8 +1,8 @@
 //! The frame of every page: the navigation bar, the user's name and the footer.
 
 use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse, Response};
-use maud::{DOCTYPE, Markup, html};
+use axum::response::{IntoResponse, Response};
+use maud::{DOCTYPE, Html, html};
 
 use super::{navigation, parts, paths};
 use crate::access::AuthMethod;
@@ -11,6 +11,9 @@ use crate::web::caller::Caller;
 use crate::web::console::assets;
 use crate::web::http_error::HttpError;
 
+/// A whole page, as the body of a response.
+pub(in crate::web) type Document = axum::response::Html<String>;
+
 impl Web {
     /// Wraps `main` in the page layout, and marks `section` as current in the navigation bar.
     pub(in crate::web) fn page(
@@ -18,8 +21,8 @@ impl Web {
         caller: &Caller,
         section: &str,
         title: &str,
-        main: Markup,
-    ) -> Html<String> {
+        main: Html,
+    ) -> Document {
         let navigation = html! {
             (navigation::links(section, |action| self.may(caller, action)))
             (self.account(caller))
@@ -42,8 +45,8 @@ impl Web {
         caller: &Caller,
         topic: &str,
         title: &str,
-        content: Markup,
-    ) -> Html<String> {
+        content: Html,
+    ) -> Document {
         let main = html! {
             p.crumbs { a href=(paths::topic(topic, "")) { (topic) } }
             h1 { (title) }
@@ -53,7 +56,7 @@ impl Web {
     }
 
     /// Renders the user's name, and the way to log in or out.
-    fn account(&self, Caller { principal, .. }: &Caller) -> Markup {
+    fn account(&self, Caller { principal, .. }: &Caller) -> Html {
         html! {
             @if *principal.auth_method() != AuthMethod::Anonymous {
                 form.account method="post" action="/logout" {
@@ -67,7 +70,7 @@ impl Web {
     }
 
     /// Renders a page. `bar` follows the product's name in the header.
-    pub(in crate::web) fn document(&self, title: &str, bar: Markup, main: Markup) -> Html<String> {
+    pub(in crate::web) fn document(&self, title: &str, bar: Html, main: Html) -> Document {
         let page = html! {
             (DOCTYPE)
             html lang="en" {
@@ -105,7 +108,7 @@ impl Web {
                 }
             }
         };
-        Html(page.into_string())
+        axum::response::Html(page.into_string())
     }
 
     /// Renders an error for a request that has not been authenticated.
@@ -114,18 +117,14 @@ impl Web {
         (error.status(), self.document(title, html! {}, main)).into_response()
     }
 
-    pub(in crate::web) fn error_page_for(
-        &self,
-        caller: &Caller,
-        error: &HttpError,
-    ) -> Html<String> {
+    pub(in crate::web) fn error_page_for(&self, caller: &Caller, error: &HttpError) -> Document {
         let (title, main) = explain(error);
         self.page(caller, "", title, main)
     }
 }
 
 /// Returns the title and the content of an error page.
-fn explain(error: &HttpError) -> (&'static str, Markup) {
+fn explain(error: &HttpError) -> (&'static str, Html) {
     let title = match error.status() {
         _ if error.may_have_been_written => "Outcome unknown",
         StatusCode::NOT_FOUND => "Not found",

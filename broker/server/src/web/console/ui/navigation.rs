@@ -1,6 +1,6 @@
 //! The links to the console's sections.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::service::Action;
 
@@ -46,7 +46,7 @@ const ADMINISTRATION: &[Section] = &[
 ];
 
 /// Renders the links that the user `may` follow. `current` is the path of one of them.
-pub(super) fn links(current: &str, may: impl Fn(Action<'static>) -> bool) -> Markup {
+pub(super) fn links(current: &str, may: impl Fn(Action<'static>) -> bool) -> Html {
     html! {
         nav aria-label="Main" {
             @for sections in [DATA, ADMINISTRATION] {

@@ -1,6 +1,6 @@
 //! Small components that pages share: badges, alerts, property lists, tabs and empty states.
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use crate::web::http_error::HttpError;
 
@@ -15,14 +15,14 @@ pub(in crate::web) enum Tone {
 }
 
 /// Renders a state. The label must convey it without the colour.
-pub(in crate::web) fn badge(tone: Tone, label: impl Render) -> Markup {
+pub(in crate::web) fn badge(tone: Tone, label: impl ToHtml) -> Html {
     html! {
         span.pill .good[tone == Tone::Good] .busy[tone == Tone::Busy] .bad[tone == Tone::Bad] { (label) }
     }
 }
 
 /// Renders an error, with a warning if a retry could repeat the change.
-pub(super) fn alert(error: &HttpError) -> Markup {
+pub(super) fn alert(error: &HttpError) -> Html {
     html! {
         p.notice.bad role="alert" {
             (error.detail)
@@ -34,17 +34,17 @@ pub(super) fn alert(error: &HttpError) -> Markup {
 }
 
 /// Renders names and their values as a compact list.
-pub(in crate::web) fn properties(entries: &[(&str, Markup)]) -> Markup {
+pub(in crate::web) fn properties(entries: &[(&str, Html)]) -> Html {
     html! { dl.properties { @for (name, value) in entries { div { dt { (name) } dd { (value) } } } } }
 }
 
 /// Renders what takes the place of a list without entries.
-pub(in crate::web) fn empty(title: &str, advice: Markup) -> Markup {
+pub(in crate::web) fn empty(title: &str, advice: Html) -> Html {
     html! { div.empty { strong { (title) } div { (advice) } } }
 }
 
 /// Renders `links`, each a URL and its label, as tabs. `current` is one of the labels.
-pub(in crate::web) fn tabs(name: &str, links: &[(String, &str)], current: &str) -> Markup {
+pub(in crate::web) fn tabs(name: &str, links: &[(String, &str)], current: &str) -> Html {
     html! {
         nav.tabs aria-label=(name) {
             @for (url, label) in links {

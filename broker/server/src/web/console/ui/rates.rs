@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::chart::{Chart, Series};
 use super::text::{duration, partial_sum, rounded};
@@ -65,7 +65,7 @@ pub(in crate::web) async fn of_topics(
     topics.iter().map(|topic| (topic.name.clone(), rates(topic))).collect()
 }
 
-pub(in crate::web) fn chart(throughput: &Throughput) -> Markup {
+pub(in crate::web) fn chart(throughput: &Throughput) -> Html {
     let Throughput { samples, complete_samples } = throughput;
     let series = vec![
         Series::new("Published", samples.iter().map(|it| it.published_per_s)),

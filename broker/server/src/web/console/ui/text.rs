@@ -7,7 +7,7 @@ use std::fmt::Display;
 use highwater_wire::quantity::format_duration;
 pub(in crate::web) use highwater_wire::quantity::format_size as size;
 pub(in crate::web) use highwater_wire::timestamp::rfc3339;
-use maud::{Markup, html};
+use maud::{Html, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The characters to percent-encode: all except the unreserved ones of RFC 3986.
@@ -70,7 +70,7 @@ pub(in crate::web) fn duration(ms: i64) -> String {
 }
 
 /// Renders a timestamp in UTC. The browser converts it to the zone that the user has chosen.
-pub(in crate::web) fn timestamp(ms: i64) -> Markup {
+pub(in crate::web) fn timestamp(ms: i64) -> Html {
     let rfc3339 = rfc3339(ms);
     html! { time datetime=(rfc3339) { (rfc3339.replace('T', " ").replace('Z', " UTC")) } }
 }

@@ -2,7 +2,7 @@
 
 use highwater_schemas::Unions;
 use highwater_schemas::selector::Selector;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::service::{Decoded, DecodedRecord, RecordPart};
 use crate::web::Web;
@@ -19,7 +19,7 @@ use crate::web::parameters::Parameters;
 const DRAFT_BYTES_MAX: usize = 256 << 10;
 
 /// Renders the link to the form, or the reason why the event cannot be edited there.
-pub(in crate::web) fn edit_link(topic: &str, partition: u32, event: &DecodedRecord) -> Markup {
+pub(in crate::web) fn edit_link(topic: &str, partition: u32, event: &DecodedRecord) -> Html {
     let form = format!("/publish?partition={partition}&offset={}", event.stored.offset);
     html! {
         @if texts(event).is_some() {

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use highwater_wire::shell;
 use highwater_wire::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::budget::Reservation;
 use crate::service::RecordPart;
@@ -34,7 +34,7 @@ impl<'a> EventFields<'a> {
         Ok(Self { topic, values, schemas: SchemaOptions::load(web, caller, topic).await? })
     }
 
-    pub(in crate::web) fn render(&self, form: &Form<'_>) -> Markup {
+    pub(in crate::web) fn render(&self, form: &Form<'_>) -> Html {
         html! {
             (form.text("key", "Key").hint("Events with the same key keep their order."))
             (self.schemas.render(RecordPart::Key, form, self.values))

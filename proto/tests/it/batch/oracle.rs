@@ -30,6 +30,7 @@ fn their_record(index: usize, producer: Producer, plain: &TestRecord) -> Record 
     Record {
         transactional: false,
         control: false,
+        delete_horizon: false,
         partition_leader_epoch: -1,
         producer_id: producer.0,
         producer_epoch: producer.1,

@@ -58,7 +58,7 @@ async fn offset_of_a_stale_member_is_rejected() {
         ] {
             let request = producer
                 .offset_request(offset)
-                .with_generation_id(generation)
+                .with_generation_id_or_member_epoch(generation)
                 .with_member_id(text(member))
                 .with_group_instance_id(instance.map(text));
             client.expect(protocol.end_version(), &request, code).await;

@@ -39,6 +39,8 @@ make_root() {
     for file in $(ldd "$BIN"/{broker,broker-cli} | grep -o '/[^ ]* (' | tr -d ' (' | sort -u); do
         install -D "$file" "$1$file"
     done
+    # The loader needs its cache for libraries outside the default folders, such as a newer GCC's.
+    [ ! -f /etc/ld.so.cache ] || cp /etc/ld.so.cache "$1/etc"
     echo '127.0.0.1 localhost' >"$1/etc/hosts"
     for node in node{1,2,3}; do echo "$(address "$node") $node"; done >>"$1/etc/hosts"
     [ "$deployment" != secure ] || cp -R certs "$1"

@@ -1,5 +1,5 @@
-// Loads OpenTelemetry if it is installed. This file is CommonJS, because `await import` would keep
-// CommonJS programs from requiring the library, and bundlers do not follow `createRequire`.
+// Loads OpenTelemetry if it is installed. This file is CommonJS in both builds, because bundlers do
+// not follow `createRequire`.
 import type * as OpenTelemetry from "@opentelemetry/api";
 
 export function loadOpenTelemetry(): typeof OpenTelemetry | undefined {

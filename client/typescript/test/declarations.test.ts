@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { format } from "node:util";
 import { Client, type QueueOptions, Worker } from "highwater-client";
 import { startBroker } from "highwater-client/testing";
-import { covers } from "../dist/filters.js";
-import { isSame } from "../dist/spelling.js";
+import { covers } from "../dist/cjs/filters.js";
+import { isSame } from "../dist/cjs/spelling.js";
 import { cli, until } from "./support.ts";
 
 const OLD = "type=a.v1";

@@ -31,7 +31,8 @@ const API_NAMES: &str = "\
     ShareGroupHeartbeat ShareGroupDescribe ShareFetch ShareAcknowledge AddRaftVoter \
     RemoveRaftVoter UpdateRaftVoter InitializeShareGroupState ReadShareGroupState \
     WriteShareGroupState DeleteShareGroupState ReadShareGroupStateSummary StreamsGroupHeartbeat \
-    StreamsGroupDescribe DescribeShareGroupOffsets AlterShareGroupOffsets DeleteShareGroupOffsets";
+    StreamsGroupDescribe DescribeShareGroupOffsets AlterShareGroupOffsets DeleteShareGroupOffsets \
+    StreamsGroupTopologyDescriptionUpdate UnregisterController";
 
 /// A connection that the broker closed because of what the client sent.
 pub(super) struct Rejection<'a> {

@@ -15,7 +15,7 @@ class InstallTest(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory:
             for name in ("python3", "mvn", "javac", "npm", "go"):
                 tool = Path(directory, name)
-                tool.write_text(f"#!/bin/sh\nexit {int(name != working)}\n")
+                tool.write_text(f"#!/bin/sh\ncase $* in *--version) echo 99; exit ;; esac\nexit {int(name != working)}\n")
                 tool.chmod(0o755)
             environment = {"PATH": f"{directory}:{os.environ['PATH']}", "CARGO_TARGET_DIR": directory, "NO_BUILD": "1"}
             done = subprocess.run([SCRIPT, *clients], env=environment, capture_output=True, text=True, check=False)

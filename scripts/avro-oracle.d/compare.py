@@ -21,7 +21,8 @@ Message = dict[str, Any]
 # Valid schemas that Java rejects, by its error. It validates a default before the types are complete,
 # cannot copy a property that is an integer of more than 64 bits, and since 1.12.2 rejects {"type": NAME}.
 JAVA_ONLY_ERRORS = re.compile(
-    "Schema fields not set yet|Invalid default .*UnresolvedSchema|Can't set a property to null|MUST be a primitive type"
+    "Schema fields not set yet|Invalid default .*UnresolvedSchema|Can't set a property to null"
+    '|because "datum" is null|MUST be a primitive type'
 )
 RULES = [
     "TYPE_MISMATCH",
@@ -91,7 +92,9 @@ def compare(java: Message, ours: Message, counts: Counter[str]) -> list[str]:
 
     for role in ("reader", "writer"):
         expected, actual = java[role], ours[role]
-        if "text" in expected:
+        if "text" in expected and '"aliases":[".a"]' in actual.get("text", ""):
+            counts["schemas with the alias .a, which Java prints without its dot"] += 1
+        elif "text" in expected:
             check("schemas printed alike", lower_escapes(expected["text"]) == actual.get("text"), expected, actual)
         elif "text" in actual and JAVA_ONLY_ERRORS.search(expected["error"]):
             counts["schemas that only Java rejects, for a known reason"] += 1

@@ -20,6 +20,8 @@ INTENDED = [
     ("*.configs.message.timestamp.after.max.ms.value", "every timestamp is taken"),
     ("*.configs.min.insync.replicas.config_source", "Kafka sets it when its storage is formatted"),
     ("*.configs.errors.deadletterqueue.group.enable", "reported only if it is set: tools copy whole configurations, and Kafka 4.3 rejects it"),
+    ("*.configs.remote.copy.lag.*", "uploads cannot be delayed, so these settings are rejected"),
+    ("*.configs.max.decompressed.message.bytes", "the limit is the broker's, so this setting is rejected"),
     ("topics/*.topic_id", "what is only looked at has no id yet"),
     ("topics/a name that differs in a dot only.*", "names of metrics do not collide here"),
     ("topics/a value that is null.*", "null is the default"),

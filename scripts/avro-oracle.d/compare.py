@@ -1,7 +1,5 @@
 """Sends random schemas to Avro's Java library and to Highwater, and compares the responses."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

@@ -1,7 +1,5 @@
 """Random Avro schemas as graphs of types, and changes to them that exercise every resolution rule."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable
 from dataclasses import dataclass, field

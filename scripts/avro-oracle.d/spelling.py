@@ -1,7 +1,5 @@
 """Writes a schema in one of its many equivalent forms, and damages one to test validation."""
 
-from __future__ import annotations
-
 import json
 from random import Random
 from typing import Any

@@ -13,6 +13,7 @@ need_minio() {
     if [ -x "$minio" ]; then return; fi
     [ -z "${MINIO:-}" ] || die "MINIO is not a program: $MINIO"
     command -v micromamba >/dev/null || skip 'MinIO is not installed: set MINIO, or install micromamba'
+    # conda-forge's latest build.
     micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge \
         minio-server=2025.01.20 >&2 || skip 'cannot install minio-server from conda-forge'
 }

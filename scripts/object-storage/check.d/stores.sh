@@ -12,6 +12,7 @@ need_seaweedfs() {
     if [ -x "$weed" ]; then return; fi
     [ -z "${SEAWEEDFS:-}" ] || die "SEAWEEDFS is not a program: $SEAWEEDFS"
     command -v micromamba >/dev/null || skip 'SeaweedFS is not installed: set SEAWEEDFS, or install micromamba'
+    # conda-forge's latest build.
     micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge \
         seaweedfs=4.18 >&2 || skip 'cannot install seaweedfs from conda-forge'
 }

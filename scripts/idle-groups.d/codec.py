@@ -101,7 +101,7 @@ class Connection:
         self.receiver = asyncio.create_task(self.receive(reader))
 
     @classmethod
-    async def open(cls, address: str) -> "Connection":
+    async def open(cls, address: str) -> Connection:
         host, port = address.rsplit(":", 1)
         connection = cls(*await asyncio.open_connection(host, int(port)))
         # Every client begins with this request, and the broker closes a connection that stays silent.

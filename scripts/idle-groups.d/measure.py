@@ -30,7 +30,7 @@ class Sample:
     lines: list[str]
 
     @classmethod
-    async def take(cls, addresses: list[str]) -> "Sample":
+    async def take(cls, addresses: list[str]) -> Sample:
         def scrape(address: str) -> str:
             with urllib.request.urlopen(f"http://{address}/metrics", timeout=60) as response:
                 return str(response.read().decode())

@@ -2,12 +2,10 @@
 
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from confluent_kafka import KafkaException
 from scenario_cluster import WAIT_S_MAX, Cluster
-
-T = TypeVar("T")
 
 OK = "OK"
 # Whether a client meets one of these depends on timing, and every application retries them.
@@ -44,7 +42,7 @@ def error_name(exception: KafkaException) -> str:
     return str(exception.args[0].name())
 
 
-def retrying(call: Callable[[], T]) -> T:
+def retrying[T](call: Callable[[], T]) -> T:
     """Repeats `call` while it fails with a transient error."""
     deadline = time.monotonic() + WAIT_S_MAX
     while True:

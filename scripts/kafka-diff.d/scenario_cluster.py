@@ -6,11 +6,9 @@ Roles are read with single requests, because a client library would answer from 
 import time
 from collections.abc import Callable
 from contextlib import closing
-from typing import Any, Self, TextIO, TypeVar
+from typing import Any, Self, TextIO
 
 from wire import Closed, Connection
-
-T = TypeVar("T")
 
 OFFSETS_TOPIC = "__consumer_offsets"
 TOPIC_RESOURCE = 2
@@ -23,7 +21,7 @@ class Stuck(Exception):
     """The cluster did not reach a state that the scenario needs in order to continue."""
 
 
-def until(what: str, attempt: Callable[[], T | None], timeout_s: float = WAIT_S_MAX) -> T:
+def until[T](what: str, attempt: Callable[[], T | None], timeout_s: float = WAIT_S_MAX) -> T:
     """Returns the first result of `attempt` that is true."""
     deadline = time.monotonic() + timeout_s
     while True:

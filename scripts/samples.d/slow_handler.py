@@ -34,7 +34,7 @@ class Node:
     async def Subscribe(
         self,
         requests: AsyncIterator[pb.SubscribeRequest],
-        context: "grpc.aio.ServicerContext[pb.SubscribeRequest, pb.SubscribeResponse]",
+        context: grpc.aio.ServicerContext[pb.SubscribeRequest, pb.SubscribeResponse],
     ) -> None:
         self.streams += 1
         collector = asyncio.create_task(self.collect(requests))

@@ -208,7 +208,7 @@ def copy_with_bugs(tree: Path) -> None:
         (tree / path).write_text(source)
 
 
-def simulate(tree: Path, test: str, bug_name: str, first: int) -> "subprocess.CompletedProcess[str]":
+def simulate(tree: Path, test: str, bug_name: str, first: int) -> subprocess.CompletedProcess[str]:
     settings = {
         "CARGO_TARGET_DIR": str(ROOT / "target" / "planted-bugs"),
         "RUSTFLAGS": "--cfg highwater_minimal",

@@ -135,7 +135,7 @@ class Progress:
         document = {item.name: getattr(self, item.name) for item in fields(self)}
         document["offsets"] = [
             [after.source - before.source, after.target - before.target]
-            for before, after in zip(anchors, anchors[1:])  # noqa: RUF007
+            for before, after in zip(anchors, anchors[1:])
         ]
         text = json.dumps(document, separators=(",", ":"))
         return PREFIX + base64.b64encode(zlib.compress(text.encode())).decode()

@@ -131,6 +131,28 @@ fn declared_sizes_are_not_trusted() {
 }
 
 #[test]
+fn lz4_frame_without_its_end_mark_is_rejected_but_stays_readable() {
+    // One record without key, value and headers.
+    let record = [12, 0, 0, 0, 1, 1, 0];
+    for has_checksum in [false, true] {
+        let info = lz4_flex::frame::FrameInfo::new().content_checksum(has_checksum);
+        let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
+        encoder.write_all(&record).unwrap();
+        encoder.flush().unwrap();
+        let frame = encoder.get_ref();
+        let read = |body: &[u8]| {
+            let view = BatchView::parse(batch_with_body(Compression::Lz4, 1, body).into())?;
+            view.records()?.collect::<Result<Vec<_>, _>>()
+        };
+        let batch = batch_with_body(Compression::Lz4, 1, frame);
+        let rejected = validate(&batch, ValidateDepth::Structure, &BatchLimits::default());
+        assert!(matches!(rejected, Err(BatchError::Decompress { .. })), "{rejected:?}");
+        assert_eq!(read(frame).unwrap().len(), 1);
+        assert!(read(&frame[..frame.len() - 1]).is_err());
+    }
+}
+
+#[test]
 fn bytes_after_compressed_data_are_rejected() {
     // One record without key, value and headers.
     let record = [12, 0, 0, 0, 1, 1, 0];

@@ -81,6 +81,15 @@ fn compress_zstd(data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
+/// Where a batch comes from.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Source {
+    /// A producer's request, which has not been validated.
+    Request,
+    /// A broker has accepted it. Up to version 0.6.0, an LZ4 frame could lack its end mark.
+    Accepted,
+}
+
 /// Decompresses `data`.
 ///
 /// # Errors
@@ -89,15 +98,18 @@ pub(super) fn decompress(
     compression: Compression,
     data: &[u8],
     bytes_max: usize,
+    source: Source,
 ) -> Result<Vec<u8>, BatchError> {
     let out = match compression {
         Compression::None => Ok((data.len() <= bytes_max).then(|| data.to_vec())),
         Compression::Gzip => {
-            let mut decoder = flate2::bufread::MultiGzDecoder::new(data);
-            read_bounded(&mut decoder, bytes_max)
+            let mut out = Vec::new();
+            let read =
+                read_bounded(flate2::bufread::MultiGzDecoder::new(data), bytes_max, &mut out);
+            read.map(|fits| fits.then_some(out))
         }
         Compression::Snappy => decompress_snappy(data, bytes_max),
-        Compression::Lz4 => decompress_lz4(data, bytes_max),
+        Compression::Lz4 => decompress_lz4(data, bytes_max, source),
         Compression::Zstd => decompress_zstd(data, bytes_max),
     };
     out.map_err(|source| BatchError::Decompress { compression, source })?
@@ -108,24 +120,30 @@ fn invalid_data(message: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-/// Reads to the end, or returns `None` beyond `bytes_max` bytes. Allocates only as data arrives.
-fn read_bounded(reader: &mut impl Read, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
-    let mut out = Vec::new();
-    reader.take(bytes_max as u64 + 1).read_to_end(&mut out)?;
-    Ok((out.len() <= bytes_max).then_some(out))
+/// Reads to the end, or returns false beyond `bytes_max` bytes. Allocates only as data arrives.
+fn read_bounded(reader: impl Read, bytes_max: usize, out: &mut Vec<u8>) -> io::Result<bool> {
+    Ok(reader.take(bytes_max as u64 + 1).read_to_end(out)? <= bytes_max)
 }
 
-fn decompress_lz4(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
+fn decompress_lz4(data: &[u8], bytes_max: usize, source: Source) -> io::Result<Option<Vec<u8>>> {
     // The decoder would also accept the legacy LZ4 format, which Kafka never used.
     if !data.starts_with(&LZ4_FRAME_MAGIC) {
         return Err(invalid_data("not an lz4 frame"));
     }
     let mut decoder = lz4_flex::frame::FrameDecoder::new(data);
-    let out = read_bounded(&mut decoder, bytes_max)?;
-    if out.is_some() && !decoder.get_ref().is_empty() {
-        return Err(invalid_data("bytes follow the lz4 frame"));
+    let mut out = Vec::new();
+    match read_bounded(&mut decoder, bytes_max, &mut out) {
+        Ok(false) => Ok(None),
+        Ok(true) if decoder.get_ref().is_empty() => Ok(Some(out)),
+        Ok(true) => Err(invalid_data("bytes follow the lz4 frame")),
+        // If more than the end mark is missing, so are records that the batch's header counts.
+        Err(error)
+            if error.kind() == io::ErrorKind::UnexpectedEof && source == Source::Accepted =>
+        {
+            Ok(Some(out))
+        }
+        Err(error) => Err(error),
     }
-    Ok(out)
 }
 
 /// Decompresses in one shot, because streaming would allocate a window of the size that the frame

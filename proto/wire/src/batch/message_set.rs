@@ -171,7 +171,7 @@ impl<'a> Message<'a> {
         if (self.format, self.compression) == (MessageFormat::V0, Compression::Lz4) {
             repair_lz4_checksum(data.to_mut());
         }
-        codec::decompress(self.compression, &data, bytes_max)
+        codec::decompress(self.compression, &data, bytes_max, codec::Source::Request)
     }
 }
 
@@ -356,7 +356,8 @@ mod tests {
         for format in [V0, V1] {
             let mut frame = Vec::new();
             codec::compress(Compression::Lz4, &plain(format), &mut frame).unwrap();
-            frame[6] ^= 0xff;
+            // The checksum follows the magic, two bytes of flags and the content size.
+            frame[14] ^= 0xff;
             assert_eq!(convert(&wrapper(format, Compression::Lz4, &frame)).is_ok(), format == V0);
         }
     }

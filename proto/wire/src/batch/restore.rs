@@ -90,8 +90,12 @@ fn check_records(
     let data = match header.compression()? {
         Compression::None => &batch[HEADER_BYTES..],
         compression => {
-            decompressed =
-                codec::decompress(compression, &batch[HEADER_BYTES..], DECOMPRESSED_BYTES_MAX)?;
+            decompressed = codec::decompress(
+                compression,
+                &batch[HEADER_BYTES..],
+                DECOMPRESSED_BYTES_MAX,
+                codec::Source::Accepted,
+            )?;
             &decompressed[..]
         }
     };

@@ -43,7 +43,12 @@ impl SchemaMismatch {
         let mut cursor = Cursor::new(match header.compression()? {
             Compression::None => encoded,
             compression => {
-                decompressed = codec::decompress(compression, encoded, decompressed_bytes_max)?;
+                decompressed = codec::decompress(
+                    compression,
+                    encoded,
+                    decompressed_bytes_max,
+                    codec::Source::Accepted,
+                )?;
                 &decompressed[..]
             }
         });

@@ -98,7 +98,12 @@ impl BatchView {
         let data = match header.compression()? {
             Compression::None => encoded,
             compression => {
-                let mut data = codec::decompress(compression, &encoded, decompressed_bytes_max)?;
+                let mut data = codec::decompress(
+                    compression,
+                    &encoded,
+                    decompressed_bytes_max,
+                    codec::Source::Accepted,
+                )?;
                 data.shrink_to_fit();
                 Bytes::from(data)
             }

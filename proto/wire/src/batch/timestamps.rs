@@ -30,7 +30,12 @@ pub fn check_timestamps(
         Compression::None => &batch[HEADER_BYTES..],
         compression => {
             let bytes_max = limits.decompressed_bytes_max;
-            decompressed = codec::decompress(compression, &batch[HEADER_BYTES..], bytes_max)?;
+            decompressed = codec::decompress(
+                compression,
+                &batch[HEADER_BYTES..],
+                bytes_max,
+                codec::Source::Accepted,
+            )?;
             &decompressed[..]
         }
     };

@@ -138,7 +138,7 @@ pub(super) fn check_body(
         Compression::None => check_records(encoded, header, limits, keys),
         compression => {
             let bytes_max = limits.decompressed_bytes_max;
-            let data = codec::decompress(compression, encoded, bytes_max)?;
+            let data = codec::decompress(compression, encoded, bytes_max, codec::Source::Request)?;
             check_records(&data, header, limits, keys)
         }
     }

@@ -60,9 +60,12 @@ impl BatchView {
         let encoded = self.bytes.slice(HEADER_BYTES..);
         Ok(match self.header.compression()? {
             Compression::None => encoded,
-            compression => {
-                Bytes::from(codec::decompress(compression, &encoded, DECOMPRESSED_BYTES_MAX)?)
-            }
+            compression => Bytes::from(codec::decompress(
+                compression,
+                &encoded,
+                DECOMPRESSED_BYTES_MAX,
+                codec::Source::Accepted,
+            )?),
         })
     }
 }

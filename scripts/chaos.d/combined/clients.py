@@ -48,7 +48,7 @@ class Cluster:
     # Each node's host and first port.
     nodes: dict[int, tuple[str, int]] = field(default_factory=dict)
 
-    def with_nodes(self, nodes: Sequence[str]) -> "Cluster":
+    def with_nodes(self, nodes: Sequence[str]) -> Cluster:
         """Returns another cluster with the same keys. Takes each node as ID:HOST:PORT."""
         fields = (it.split(":") for it in nodes)
         return replace(

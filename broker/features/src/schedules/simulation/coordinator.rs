@@ -192,11 +192,11 @@ fn corrupt(mut record: StoredRecord, bug: Option<Bug>, leader_epoch: u64) -> Opt
         (Some(Bug::TombstonesNotRestored), SCHEDULE_KEY, None) => return None,
         (Some(Bug::CancellationsNotRestored), SCHEDULE_KEY, Some(value)) => {
             let schedule = ScheduleRecord::decode(value).ok()?.schedule?;
-            return Some(record).filter(|_| schedule.state() != ScheduleState::Cancelled);
+            return (schedule.state() != ScheduleState::Cancelled).then_some(record);
         }
         (Some(Bug::ProgressNotRestored), SCHEDULE_KEY, Some(value)) => {
             let recurring = ScheduleRecord::decode(value).ok()?.recurring;
-            return Some(record).filter(|_| recurring.is_none_or(|it| it.last_at_ms.is_none()));
+            return recurring.is_none_or(|it| it.last_at_ms.is_none()).then_some(record);
         }
         (Some(Bug::ProducerIdChanges), ROUTE_KEY, Some(value)) => {
             let mut route = ScheduleRouteRecord::decode(value).ok()?;

@@ -3,9 +3,9 @@
 //!
 //! Exit codes: 0 for a requested shutdown, 1 for a runtime failure, 2 for an invalid configuration.
 
+mod allocator;
 mod logging;
 
-use std::ffi::c_long;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -18,14 +18,8 @@ use highwater_broker::{Broker, StartError, certificate_warnings, open_files, ser
 use highwater_wire::escape;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Each incoming batch is a large, short-lived allocation. The C library's allocator returns such
-/// blocks to the kernel, which zeroes them again for the next batch (ADR 15).
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// How long freed memory stays resident. Batches vary in size, so mimalloc's default of a second
-/// would double a loaded node's memory.
-const PURGE_DELAY_MS: c_long = 100;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 /// A runtime failure of the machine or the data.
 const EXIT_FAULT: u8 = 1;
@@ -38,10 +32,7 @@ const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 const EXIT_TIME_MAX: Duration = Duration::from_secs(30);
 
 fn main() -> ExitCode {
-    // First, because mimalloc does not synchronize its options.
-    if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
-        mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY_MS);
-    }
+    allocator::shorten_purge_delay();
     let command_line = parse_command_line();
     // Skipping such a variable would select the default, such as another data directory.
     if let Some((name, _)) = std::env::vars_os().find(|(name, value)| {

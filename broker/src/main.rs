@@ -3,9 +3,9 @@
 //!
 //! Exit codes: 0 for a requested shutdown, 1 for a runtime failure, 2 for an invalid configuration.
 
-mod allocator;
 mod logging;
 
+use std::ffi::c_long;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -18,8 +18,16 @@ use highwater_broker::{Broker, StartError, certificate_warnings, open_files, ser
 use highwater_wire::escape;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+/// Each incoming batch is a large, short-lived allocation. The C library's allocator returns such
+/// blocks to the kernel, which zeroes them again for the next batch (ADR 15).
 #[global_allocator]
-static ALLOCATOR: allocator::Allocator = allocator::Allocator;
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// How long freed memory stays resident. Batches vary in size, so mimalloc's default of a second
+/// would double a loaded node's memory.
+const PURGE_DELAY_MS: c_long = 100;
+/// How often an idle node returns freed memory to the system.
+const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A runtime failure of the machine or the data.
 const EXIT_FAULT: u8 = 1;
@@ -32,7 +40,10 @@ const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 const EXIT_TIME_MAX: Duration = Duration::from_secs(30);
 
 fn main() -> ExitCode {
-    allocator::shorten_purge_delay();
+    // First, because mimalloc does not synchronize its options.
+    if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
+        mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY_MS);
+    }
     let command_line = parse_command_line();
     // Skipping such a variable would select the default, such as another data directory.
     if let Some((name, _)) = std::env::vars_os().find(|(name, value)| {
@@ -192,6 +203,7 @@ async fn serve(config: Config) -> ExitCode {
     };
     tokio::select! {
         () = announce_ready => {}
+        () = purge_freed_memory() => {}
         why = broker.wait_fatal() => {
             tracing::error!("stopping immediately: {why}");
             let code = if broker.node().is_misconfigured() { EXIT_CONFIG } else { EXIT_FAULT };
@@ -260,6 +272,15 @@ async fn report_startup_status(broker: &Broker) {
             service_manager::status(waiting);
         }
         tokio::time::sleep(STATUS_INTERVAL).await;
+    }
+}
+
+/// Returns freed memory to the system, until dropped. mimalloc does so only while threads allocate,
+/// so a node would keep the memory of its last burst.
+async fn purge_freed_memory() {
+    loop {
+        tokio::time::sleep(PURGE_INTERVAL).await;
+        mimalloc::collect(false);
     }
 }
 

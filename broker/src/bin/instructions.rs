@@ -4,9 +4,6 @@
 //! Only the work inside [`measured`] is counted. The results are in
 //! docs/performance/instructions.tsv.
 
-#[path = "../allocator.rs"]
-#[expect(dead_code, reason = "purging is not counted")]
-mod allocator;
 #[path = "instructions/publishing.rs"]
 mod publishing;
 
@@ -23,7 +20,7 @@ use highwater_storage::{Disk, EntryMeta, Log, LogOptions, LogStart, RealDisk};
 use publishing::{Protocol, publish};
 
 #[global_allocator]
-static ALLOCATOR: allocator::Allocator = allocator::Allocator;
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Warm-up operations, which grow buffers and create files before counting starts.
 const WARM_UP_OPERATIONS: u32 = 20;

@@ -195,14 +195,10 @@ fn leftovers(file: &File) -> Vec<String> {
     problems
 }
 
-/// The files that may contain unsafe code: memory mapping, system calls, the zero-copy gRPC buffer
-/// (ADR 15), and the allocator.
-const UNSAFE_FILES: [&str; 4] = [
-    "storage/src/mapping.rs",
-    "platform/src/unix/sys.rs",
-    "transport/src/grpc.rs",
-    "broker/src/allocator.rs",
-];
+/// The files that may contain unsafe code: memory mapping, system calls, and the zero-copy gRPC
+/// buffer (ADR 15).
+const UNSAFE_FILES: [&str; 3] =
+    ["storage/src/mapping.rs", "platform/src/unix/sys.rs", "transport/src/grpc.rs"];
 
 fn unsafe_elsewhere(file: &File) -> Vec<String> {
     if UNSAFE_FILES.contains(&file.path.as_str()) {

@@ -68,15 +68,27 @@ need_promtool() {
     fi
 }
 
+# Installs conda-forge's packages into the folder $1, unless it has exactly those. The other arguments
+# name them, and may begin with --no-deps.
+conda_environment() {
+    mkdir -p "$(dirname "$1")"
+    {
+        # Scripts run side by side.
+        flock 9
+        [ "$(cat "$1/installed" 2>/dev/null)" != "${*:2}" ] || return 0
+        command -v micromamba >/dev/null || skip "install micromamba, which installs: ${*:2}"
+        rm -rf "$1"
+        micromamba create --quiet --yes --prefix "$1" --override-channels --channel conda-forge "${@:2}" >&2 ||
+            skip "cannot install from conda-forge: ${*:2}"
+        echo "${*:2}" >"$1/installed"
+    } 9>"$1.lock"
+}
+
 # Puts grpcurl on the PATH. Compiling it takes minutes, so this is conda-forge's latest build.
 need_grpcurl() {
-    local version=1.9.3 tools=${CARGO_TARGET_DIR:-$root/target}/tools/grpcurl
-    PATH=$tools/bin:$PATH
-    [ ! -x "$tools/bin/grpcurl" ] || return 0
-    micromamba create --quiet --yes --prefix "$tools" --no-deps --override-channels \
-        --channel conda-forge "grpcurl=$version" >/dev/null 2>&1 ||
-        GOBIN=$tools/bin go install "github.com/fullstorydev/grpcurl/cmd/grpcurl@v$version" ||
-        skip 'cannot install grpcurl: that needs micromamba or Go'
+    local tools=${CARGO_TARGET_DIR:-$root/target}/tools/grpcurl
+    command -v grpcurl >/dev/null || conda_environment "$tools" --no-deps grpcurl=1.9.3
+    PATH=$PATH:$tools/bin
 }
 
 # Creates or updates the virtual environment $1 with the requirements in file $2.

@@ -10,12 +10,9 @@ need_minio() {
     local prefix=${CARGO_TARGET_DIR:-$root/target}/minio
     need curl curl
     minio=${MINIO:-$prefix/bin/minio}
-    if [ -x "$minio" ]; then return; fi
-    [ -z "${MINIO:-}" ] || die "MINIO is not a program: $MINIO"
-    command -v micromamba >/dev/null || skip 'MinIO is not installed: set MINIO, or install micromamba'
     # conda-forge's latest build.
-    micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge \
-        minio-server=2025.01.20 >&2 || skip 'cannot install minio-server from conda-forge'
+    [ -n "${MINIO:-}" ] || conda_environment "$prefix" minio-server=2025.01.20
+    [ -x "$minio" ] || die "MINIO is not a program: $minio"
 }
 
 # Sends a signed request for $1, a path or query below the bucket. Other arguments go to curl.

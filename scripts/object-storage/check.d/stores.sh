@@ -9,12 +9,9 @@ at_exit+=(stop_store)
 need_seaweedfs() {
     local prefix=${CARGO_TARGET_DIR:-$root/target}/seaweedfs
     weed=${SEAWEEDFS:-$prefix/bin/weed}
-    if [ -x "$weed" ]; then return; fi
-    [ -z "${SEAWEEDFS:-}" ] || die "SEAWEEDFS is not a program: $SEAWEEDFS"
-    command -v micromamba >/dev/null || skip 'SeaweedFS is not installed: set SEAWEEDFS, or install micromamba'
     # conda-forge's latest build.
-    micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge \
-        seaweedfs=4.18 >&2 || skip 'cannot install seaweedfs from conda-forge'
+    [ -n "${SEAWEEDFS:-}" ] || conda_environment "$prefix" seaweedfs=4.18
+    [ -x "$weed" ] || die "SEAWEEDFS is not a program: $weed"
 }
 
 # By default, SeaweedFS listens on the machine's own address, and on fixed ports.

@@ -15,7 +15,7 @@ async def bill(order: OrderPlaced, job: hw.Job) -> None:
     # If the job runs again, the key prevents a second invoice. All publishers to a topic share
     # its keys, so this one names the queue and the step as well as the event.
     event_id = job.attribute("id") or f"{job.partition}@{job.offset}"
-    key = f"billing/invoice/{event_id}"
+    key = f"billing/invoice-v1/{event_id}"
     await client.publish("invoices", {"cents": order.cents}, idempotency_key=key)
 
 

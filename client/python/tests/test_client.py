@@ -121,6 +121,25 @@ def test_conditions(client, name):
     assert values(client, name) == [b"a", b"b", b"c", b"d"]
 
 
+def test_reused_key(client, name):
+    def publish(event, **options):
+        return client.publish(name, event, idempotency_key="k", **options)
+
+    assert not publish(Order("ann")).duplicate
+    assert publish(Order("ann"), headers={"traceparent": "another"}).duplicate
+    for event, options in [
+        (Order("ann", 1), {}),
+        (Order("ann"), {"type": "order.cancelled"}),
+        (Order("ann"), {"headers": {"ce_id": "chosen"}}),
+    ]:
+        with pytest.raises(hw.AlreadyExistsError, match="ID_REUSED"):
+            publish(event, **options)
+        assert publish(event, first_wins=True, **options) == hw.Published(0, 0, duplicate=True)
+    assert len(values(client, name)) == 1
+    with pytest.raises(ValueError, match="needs an idempotency_key"):
+        client.publish(name, "", first_wins=True)
+
+
 def test_conditions_with_several_partitions(client):
     client.declare_topic("accounts", partitions=3)
     for events in ["no key"], [Order(it) for it in "abcdef"]:

@@ -19,6 +19,8 @@ from pydantic import BaseModel, Field, Json, PrivateAttr, SecretStr, computed_fi
 from support import Order, process
 
 import highwater_client as hw
+from highwater_client._events import encode
+from highwater_client._fingerprint import fingerprint
 
 
 def test_event_arrives_intact(client, name):
@@ -244,3 +246,32 @@ def test_example_does_not_share_its_key_with_another_service(highwater):
     highwater.publish("invoices", "from another service", idempotency_key="1")
     with process(sys.executable, Path(__file__).parents[1] / "examples/async_worker.py"):
         assert next(highwater.read("invoices", offset=1, follow=True)).data() == {"cents": 7}
+
+
+def test_forwarded_headers(client, name):
+    headers = {"tenant": "north", "dead-letter-group": "billing"}
+    client.publish(name, "cause", type="cause", key="old", headers=headers)
+    (cause,) = client.read(name)
+    client.publish(name, Order("ann"), headers=cause.headers)
+    client.publish(name, hw.Message({}, type="effect", headers=cause.headers))
+    for content_type in "application/cloudevents+json", "text/plain":
+        client.publish(name, Order("bob"), headers={"content-type": content_type})
+    client.publish(name, cause.value, headers=cause.headers)
+    client.publish(name, Order("eve"), headers={"ce_id": "mine"})
+    order, effect, *retyped, copy, chosen = client.read(name, offset=1)
+    assert (order.type, order.attribute("partitionkey")) == ("order.placed.v1", "ann")
+    assert (effect.type, effect.attribute("partitionkey"), effect.data()) == ("effect", None, {})
+    assert len({it.attribute("id") for it in (cause, order, effect)}) == 3
+    assert order.header("tenant") == effect.header("tenant") == "north"
+    assert "dead-letter-group" not in order.headers
+    assert [(it.type, it.data()["customer"]) for it in retyped] == [("order.placed.v1", "bob")] * 2
+    assert (copy.headers, chosen.attribute("id")) == (cause.headers, "mine")
+    with pytest.raises(ValueError, match="pass type="):
+        client.publish(name, {"has": "no type"}, headers=cause.headers)
+
+
+def test_fingerprint_is_the_same_in_every_client():
+    assert fingerprint([encode("v", "/source")]) == 756_162_100
+    headers = {"b": "", "\U0001f600": None, "\uffff": "1", "baggage": "x"}
+    events = [encode(None, "/source", "k", headers), encode({}, "/source", name="t")]
+    assert fingerprint(events) == 241_182_287

@@ -9,7 +9,7 @@ import pytest
 from support import TIMEOUT_S, Order, counts, until
 
 import highwater_client as hw
-from highwater_client import _middleware, _requests
+from highwater_client import _requests
 from highwater_client.testing import running
 
 tenant = ContextVar("tenant")
@@ -112,6 +112,7 @@ def test_middleware_can_skip_the_handler_but_not_repeat_it(broker, client, name)
         if job.value == b"twice":
             call_next()
             call_next()
+        job.skip()
 
     with running(worker):
         assert "only once" in reasons(client, name, 1)[1]
@@ -151,8 +152,9 @@ def test_middleware_that_does_not_await_acknowledges_no_failure(client, name, mi
 
 
 @pytest.mark.parametrize("kind", [hw.Worker, hw.AsyncWorker])
-def test_middleware_that_returns_its_work_acknowledges_nothing(broker, client, name, kind):
+def test_explicit_skip_is_needed_to_return_without_the_handler(broker, client, name, kind):
     mistakes = [
+        lambda call_next: None,
         lambda call_next: call_next,
         lambda call_next: lambda: call_next(),
         partial,
@@ -169,9 +171,9 @@ def test_middleware_that_returns_its_work_acknowledges_nothing(broker, client, n
         return blocking(job, call_next)
 
     worker.use(blocking if kind is hw.Worker else awaiting)
-    run_until(worker, lambda: counts(broker, name)["finished"] == 4)
+    run_until(worker, lambda: counts(broker, name)["finished"] == 5)
     assert counts(broker, name)["acknowledged"] == 0
-    assert all("without calling" in it for it in reasons(client, name, 4).values())
+    assert all("job.skip()" in it for it in reasons(client, name, 5).values())
 
 
 @pytest.mark.parametrize("wrap", [lambda it: it, asyncio.ensure_future], ids=["coroutine", "task"])
@@ -220,36 +222,41 @@ def test_middleware_that_calls_late_acknowledges_nothing(broker, client, name, k
     worker, handled = kind(client, name, concurrency=1), []
     worker.otherwise(handled.append)
 
-    def call_late(call_next):
-        with suppress(RuntimeError):
-            call_next()
+    late = []
 
     def blocking(job, call_next):
-        threading.Timer(0.05, call_late, [call_next]).start()
+        late.append(call_next)
 
     async def awaiting(job, call_next):
-        asyncio.get_running_loop().call_later(0.05, call_late, call_next)
+        late.append(call_next)
 
     worker.use(blocking if kind is hw.Worker else awaiting)
     run_until(worker, lambda: counts(broker, name)["finished"] == 3)
+    for call_next in late:
+        with pytest.raises(RuntimeError, match="before it returns"):
+            call_next()
     assert (handled, counts(broker, name)["acknowledged"]) == ([], 0)
-    assert all("after returning" in it for it in reasons(client, name, 3).values())
+    assert all("without running the handler" in it for it in reasons(client, name, 3).values())
 
 
 @pytest.mark.parametrize("kind", [hw.Worker, hw.AsyncWorker])
-def test_middleware_skips_wait_once_and_within_the_limit(broker, client, name, kind, monkeypatch):
-    monkeypatch.setattr(_middleware, "_LATE_CALL_WAIT_S", 3600)
-    # If each waited, these would outlast the test.
-    client.publish_many(name, range(200))
-    worker = kind(client, name, concurrency=1, time_limit="8s")
+def test_explicit_skip_acknowledges_unless_the_handler_fails(broker, client, name, kind):
+    client.publish_many(name, ["skipped", "fails"])
+    worker = kind(client, name)
     worker.otherwise(lambda job: 1 / 0)
+    use_around(worker, lambda job: suppress(ZeroDivisionError))
+
+    def blocking(job, call_next):
+        job.skip()
+        return call_next() if job.offset else None
 
     async def awaiting(job, call_next):
-        return "duplicate"
+        return blocking(job, call_next)
 
-    worker.use((lambda job, call_next: False) if kind is hw.Worker else awaiting)
-    run_until(worker, lambda: counts(broker, name)["finished"] == 200)
-    assert counts(broker, name)["acknowledged"] == 200
+    worker.use(blocking if kind is hw.Worker else awaiting)
+    run_until(worker, lambda: counts(broker, name)["finished"] == 2)
+    assert counts(broker, name)["acknowledged"] == 1
+    assert "ZeroDivisionError" in reasons(client, name, 1)[1]
 
 
 def test_middleware_runs_inside_the_time_limit(client, name):

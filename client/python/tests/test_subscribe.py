@@ -136,16 +136,6 @@ def test_subscribe_receives_the_largest_event(client):
         assert len(next(subscription).value) == 20 << 20
 
 
-def test_subscribe_logs_lost_events(broker, client, name, caplog):
-    with client.subscribe(name) as subscription:
-        cursor = subscription.cursor
-    client.publish_many(name, range(3))
-    cli(broker.servers, "topic", "trim", name, "--to=2")
-    with client.subscribe(name, start=cursor) as subscription:
-        assert next(subscription).offset == 2
-    assert "has lost events; partition 0 continues at offset 2" in caplog.text
-
-
 def test_subscribe_fails(broker, client, name):
     with pytest.raises(hw.NotFoundError):
         client.subscribe("missing")

@@ -493,6 +493,18 @@ def test_bounded_prefetch(broker, client, name):
         proceed.set()
 
 
+def test_single_delivery_is_not_prefetched(broker, client, name):
+    client.declare_queue(name, name, max_deliveries=1)
+    client.publish_many(name, range(300))
+    worker, requested = hw.Worker(client, name, concurrency=2), []
+    receive = worker._requests.receive
+    worker._requests.receive = lambda count, **it: requested.append(count) or receive(count, **it)
+    worker.otherwise(lambda job: None)
+    with running(worker):
+        until(lambda: counts(broker, name)["acknowledged"] == 300)
+    assert max(requested) == 2
+
+
 PROGRAM = """
 import asyncio, signal, sys, threading
 import highwater_client as hw

@@ -8,10 +8,10 @@ from contextlib import closing
 from datetime import datetime
 from typing import Any, Concatenate, Self, Unpack
 
-from . import _proto as pb
 from ._client import Client
-from ._events import Headers, Key, Record, encode
+from ._events import Encoded, Headers, Key, Record, encode
 from ._publisher import Call, Published, PublishOptions
+from ._reader import AsyncRecords, Item, Reader
 from ._settings import ClientOptions
 from ._subscription import AsyncSubscription, Subscription
 from ._threads import Pool, in_thread
@@ -75,22 +75,26 @@ class AsyncClient:
         """Like `Client.publish_many`."""
         return await self._publish(topic, self.blocking._encode_all(values), options)
 
-    async def read(
+    def read(
         self,
         topic: str,
         *,
-        partition: int = 0,
+        partition: int | None = None,
         offset: int | None = None,
         follow: bool = False,
         filter: str | None = None,
     ) -> AsyncIterator[Record]:
         """Like `Client.read`."""
-        pages = self.blocking._pages(topic, partition, offset, follow, filter)
-        # Long polls must not occupy the threads of other calls.
-        with closing(Pool("highwater-read", 1)) as pool:
-            while (page := await in_thread(pool, lambda: next(pages, None))) is not None:
-                for record in page:
-                    yield record
+        pages = Reader(self.blocking._transport, topic, filter).pages(partition, offset, follow)
+
+        async def items() -> AsyncIterator[Item]:
+            # Long polls must not occupy the threads of other calls.
+            with closing(Pool("highwater-read", 1)) as pool:
+                while (page := await in_thread(pool, lambda: next(pages, None))) is not None:
+                    for item in page:
+                        yield item
+
+        return AsyncRecords(items())
 
     async def subscribe(
         self, topic: str, *, start: str | datetime = "end", filter: str | None = None
@@ -114,7 +118,7 @@ class AsyncClient:
     declare_queue = _awaitable(Client.declare_queue)
 
     async def _publish(
-        self, topic: str, records: list[pb.Record], options: PublishOptions
+        self, topic: str, records: list[Encoded], options: PublishOptions
     ) -> list[Published]:
         publisher = self.blocking._publisher
         call = Call(topic, records, options, self.blocking._transport.deadline())

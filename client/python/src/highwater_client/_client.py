@@ -4,6 +4,7 @@ import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import chain
 from typing import Literal, Self, Unpack
 from zoneinfo import ZoneInfo
 
@@ -12,8 +13,9 @@ from pydantic import BaseModel
 from . import _declare
 from . import _proto as pb
 from ._declare import Setting
-from ._events import Headers, Key, Record, encode
+from ._events import Encoded, Headers, Key, Record, encode
 from ._publisher import Call, Fence, Published, Publisher, PublishOptions
+from ._reader import Reader, to_record
 from ._settings import ClientOptions, Settings
 from ._subscription import Subscription
 from ._time import Duration, from_unix_ms, to_ms, to_unix_ms
@@ -23,9 +25,6 @@ _CLAIM_FENCE = Method("ConditionalProducerService/ClaimFence", pb.ClaimFenceResp
 _SCHEDULE = Method("ScheduleService/Create", pb.ScheduleServiceCreateResponse, writes=True)
 _RECUR = Method("RecurringScheduleService/Declare", pb.DeclareScheduleResponse, writes=True)
 _CANCEL = Method("ScheduleService/Cancel", pb.ScheduleServiceCancelResponse, writes=True)
-_FETCH = Method("ConsumerService/Fetch", pb.FetchResponse)
-_FETCH_FILTERED = Method("FilteredConsumerService/Fetch", pb.FetchResponse)
-_FOLLOW_WAIT_S = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +110,7 @@ class Client:
             at_ms=None if at is None else to_unix_ms("at", at),
             delay_ms=None if delay is None else to_ms("delay", delay),
             partition=partition,
-            record=encode(value, self._source, key, headers, type),
+            record=encode(value, self._source, key, headers, type).record,
         )
         request = pb.ScheduleServiceCreateRequest(
             topic=topic, schedules=[schedule], request_id=_request_id()
@@ -151,7 +150,7 @@ class Client:
                 catch_up_ms=None if catch_up is None else to_ms("catch_up", catch_up),
             ),
             partition=partition,
-            record=encode(value, self._source, key, headers, type),
+            record=encode(value, self._source, key, headers, type).record,
             request_id=_request_id(),
         )
         stored = self._transport.call(_RECUR, request).schedule
@@ -166,18 +165,19 @@ class Client:
         self,
         topic: str,
         *,
-        partition: int = 0,
+        partition: int | None = None,
         offset: int | None = None,
         follow: bool = False,
         filter: str | None = None,
     ) -> Iterator[Record]:
-        """Reads one partition from `offset`, or from its first retained event.
+        """Reads all partitions, or only `partition`. Each partition's events are in order.
 
-        It stops at the partition's current end, unless `follow` is true. With a `filter`, such as
-        `type=order.placed.v1`, the broker sends only matching events.
+        It starts at the first retained event, or at an `offset` of a single partition. It stops at
+        the current end, unless `follow` is true. With a `filter`, such as `type=order.placed.v1`,
+        the broker sends only matching events. At a gap, it raises `MissedEventsError` once.
         """
-        for page in self._pages(topic, partition, offset, follow, filter):
-            yield from page
+        pages = Reader(self._transport, topic, filter).pages(partition, offset, follow)
+        return map(to_record, chain.from_iterable(pages))
 
     def subscribe(
         self, topic: str, *, start: str | datetime = "end", filter: str | None = None
@@ -185,7 +185,8 @@ class Client:
         """Receives the events of all partitions, and resumes by itself after any outage.
 
         `start` is `"end"`, `"start"`, a time or a subscription's `cursor`. This returns once the
-        stream is open, so every event that is published afterwards is received.
+        stream is open, so every event that is published afterwards is received, or reported by a
+        `MissedEventsError`.
         """
         subscription = Subscription(self._transport, topic, start, filter)
         while subscription._is_opening():
@@ -242,39 +243,19 @@ class Client:
         if filter is not None:
             self._transport.declared_filters[name] = filter
 
-    def _encode_all(self, values: Iterable[object]) -> list[pb.Record]:
+    def _encode_all(self, values: Iterable[object]) -> list[Encoded]:
         if isinstance(values, str | bytes | Mapping | BaseModel):
             raise TypeError("publish_many takes a list of events; use publish for one")
         return [encode(value, self._source) for value in values]
 
     def _publish(
-        self, topic: str, records: list[pb.Record], options: PublishOptions
+        self, topic: str, records: list[Encoded], options: PublishOptions
     ) -> list[Published]:
         call = Call(topic, records, options, self._transport.deadline())
         if not records:
             return []
         found = self._publisher.cached_topic(topic) or self._publisher.fetch_topic(call)
         return self._publisher.submit(found, call).result()
-
-    def _pages(
-        self, topic: str, partition: int, offset: int | None, follow: bool, filter: str | None
-    ) -> Iterator[list[Record]]:
-        request = pb.FetchRequest(topic=topic, partition=partition, position=pb.Position(end={}))
-        end = self._transport.call(_FETCH, request)
-        wait_s = _FOLLOW_WAIT_S if follow else 0
-        request.topic_id, request.wait_ms_max = end.topic_id, wait_s * 1000
-        start = pb.Position(start={}) if offset is None else pb.Position(offset=offset)
-        request.position.CopyFrom(start)
-        while True:
-            if filter:
-                filtered = pb.FilteredFetchRequest(fetch=request, filter=filter)
-                page = self._transport.call(_FETCH_FILTERED, filtered, wait_s=wait_s)
-            else:
-                page = self._transport.call(_FETCH, request, wait_s=wait_s)
-            yield [Record(topic, partition, record) for record in page.records]
-            if not follow and page.next_offset >= end.next_offset:
-                return
-            request.position.offset = page.next_offset
 
 
 def _zone_name(zone: str | ZoneInfo | None) -> str | None:

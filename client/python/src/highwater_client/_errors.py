@@ -69,6 +69,27 @@ class WrongOffsetError(HighwaterError):
         return int(self.metadata["next_offset"])
 
 
+class MissedEventsError(HighwaterError):
+    """Events that a reader had not read are gone. Iterating further continues after the gap.
+
+    Attributes:
+        next_offsets: The offset at which reading continues, for each partition with a gap.
+        cursor: A `start` for `subscribe` that continues after the gap. `read` has none.
+    """
+
+    next_offsets: dict[int, int]
+    cursor: str | None
+
+
+def missed_events(
+    topic: str, next_offsets: dict[int, int], cursor: str | None = None
+) -> MissedEventsError:
+    gaps = ", ".join(f"partition {it} continues at offset {at}" for it, at in next_offsets.items())
+    error = MissedEventsError("EVENTS_MISSED", f"unread events of topic {topic!r} are gone; {gaps}")
+    error.next_offsets, error.cursor = next_offsets, cursor
+    return error
+
+
 _CLASSES: dict[str | StatusCode, type[HighwaterError]] = {
     "WRONG_OFFSET": WrongOffsetError,
     "WRITER_FENCED": FencedError,

@@ -29,6 +29,18 @@ _ATTRIBUTE = re.compile(f"[^\x00-\x1f\x7f-\x9f\ud800-\udfff\ufdd0-\ufdef{_PLANE_
 # The schema registry's wire format starts with a zero byte and a 32-bit ID.
 _SCHEMA_ID_BYTES = 5
 _STRUCTURED = "application/cloudevents+json"
+# The headers that describe one event, and that the library writes for each typed one.
+_OWN_HEADERS = frozenset(
+    (
+        "ce_specversion",
+        "ce_id",
+        "ce_source",
+        "ce_type",
+        "ce_time",
+        "ce_partitionkey",
+        "content-type",
+    )
+)
 
 
 class _EventType(NamedTuple):
@@ -85,7 +97,8 @@ class Message:
     """A value to publish, with its key, headers and CloudEvents type.
 
     Bytes and text are published as they are, `None` as a tombstone, and anything else as JSON.
-    An `@event` supplies its own type and key.
+    An `@event` supplies its own type and key. An event with a type keeps its own attributes, such
+    as its ID, if `headers` are those of another event.
     """
 
     value: object
@@ -95,13 +108,19 @@ class Message:
     type: str | None = None
 
 
+class Encoded(NamedTuple):
+    record: pb.Record
+    generated: frozenset[str]
+    """The headers that the library has given a new value for this call."""
+
+
 def encode(
     value: object,
     source: str,
     key: Key = None,
     headers: Headers | None = None,
     name: str | None = None,
-) -> pb.Record:
+) -> Encoded:
     if isinstance(value, Message):
         headers = {**(value.headers or {}), **(headers or {})}
         key = value.key if key is None else key
@@ -125,14 +144,35 @@ def encode(
 
     record = pb.Record(key=_to_bytes("key", key), value=body)
     merged: dict[str, str | bytes | None] = {}
+    headers, generated = headers or {}, frozenset[str]()
     if name is not None:
+        headers = _without_foreign_attributes(headers, content_type)
         merged |= _attributes(name, source, content_type, record.key)
-    if not headers or "traceparent" not in headers:
+        generated = frozenset({"ce_id", "ce_time"} - headers.keys())
+    elif "ce_type" in headers and not isinstance(value, bytes | bytearray | memoryview | None):
+        raise ValueError(
+            "the header ce_type would give this event the type and ID of another; pass type=, "
+            "remove the ce_ headers, or publish the other event's bytes to copy it"
+        )
+    if "traceparent" not in headers:
         merged |= _trace.current_headers()
-    merged.update(headers or ())
+    merged.update(headers)
     for header, text in merged.items():
         record.headers.add(key=header, value=_to_bytes(header, text))
-    return record
+    return Encoded(record, generated)
+
+
+def _without_foreign_attributes(headers: Headers, content_type: str) -> Headers:
+    """Drops what describes the event that `headers` were copied from, if there is one."""
+    # Other readers would take the event for a redriven copy, and skip it.
+    headers = {name: it for name, it in headers.items() if not name.startswith("dead-letter-")}
+    given = _to_bytes("content-type", headers.get("content-type")) or b""
+    media_type = _media_type(given.decode(errors="replace"))
+    if "ce_type" in headers or "ce_specversion" in headers or media_type == _STRUCTURED:
+        return {name: it for name, it in headers.items() if name not in _OWN_HEADERS}
+    if _is_json(content_type) and not _is_json(media_type):
+        return {name: it for name, it in headers.items() if name != "content-type"}
+    return headers
 
 
 def _dump_event(value: object) -> bytes:

@@ -66,6 +66,14 @@ class Job(Record):
         super().__init__(topic, message.receipt.partition, message.record)
         self.delivery_count: int = message.delivery_count
         self._lock = lock
+        self._is_skipped = False
+
+    def skip(self) -> None:
+        """Lets middleware acknowledge the event by returning without calling `call_next`.
+
+        If the handler does run, its outcome applies.
+        """
+        self._is_skipped = True
 
     @property
     def lock_lost(self) -> bool:

@@ -22,6 +22,8 @@ from uuid import UUID
 
 from . import _proto as pb
 from ._errors import HighwaterError, InvalidRequestError, UnavailableError, WrongOffsetError
+from ._events import Encoded
+from ._fingerprint import fingerprint
 from ._threads import Pool
 from ._time import backoffs
 from ._transport import Method, Transport
@@ -67,7 +69,12 @@ class PublishOptions(TypedDict, total=False):
     fence: Fence | None
     """A claim that must still be the newest; otherwise `FencedError`."""
     idempotency_key: str | UUID | None
-    """A repeated call with this key writes nothing, and returns the original positions."""
+    """A repeated call with this key writes nothing, and returns the original positions.
+
+    If its events differ, it raises `AlreadyExistsError` with the reason `ID_REUSED`.
+    """
+    first_wins: bool
+    """Makes a call with a used `idempotency_key` a duplicate even if its events differ."""
 
 
 @dataclass(slots=True)
@@ -84,11 +91,12 @@ class Call:
     """One call of `publish` or `publish_many`."""
 
     def __init__(
-        self, topic: str, records: Sequence[pb.Record], options: PublishOptions, deadline: float
+        self, topic: str, events: Sequence[Encoded], options: PublishOptions, deadline: float
     ):
         if unknown := options.keys() - PublishOptions.__optional_keys__:
             raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
-        self.topic, self.records, self.deadline = topic, records, deadline
+        self.topic, self.events, self.deadline = topic, events, deadline
+        self.records = [it.record for it in events]
         self.partition = options.get("partition")
         if self.partition is not None and not 0 <= self.partition < 2**31:
             raise ValueError(f"{self.partition} is not a valid partition")
@@ -97,6 +105,9 @@ class Call:
             key = str(key)
         elif not isinstance(key, str | bytes | None):
             raise TypeError(f"idempotency_key must be str or UUID, not {type(key).__name__}")
+        self.first_wins = options.get("first_wins", False)
+        if self.first_wins and key is None:
+            raise ValueError("first_wins needs an idempotency_key")
         claim = None
         if fence := options.get("fence"):
             if fence.topic != topic or self.partition not in (None, fence.partition):
@@ -273,6 +284,8 @@ class Publisher:
         message.request.records.extend(call.records[index] for call, index in entries)
         if not (has_callers_key := message.conditions.HasField("idempotency_key")):
             message.conditions.idempotency_key = secrets.token_hex(16)
+        elif not batch[0].call.first_wins:
+            message.conditions.fingerprint = fingerprint(call.events[it] for call, it in entries)
         (ack,) = self._transport.call(_PRODUCE, message, batch[-1].call.deadline).acks
         for offset, (call, index) in enumerate(entries, ack.base_offset):
             call.results[index] = Published(partition, offset, has_callers_key and ack.duplicate)

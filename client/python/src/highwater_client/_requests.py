@@ -51,6 +51,10 @@ class QueueRequests:
         return self._transport.feature_level >= _STORED_LOCKS_LEVEL
 
     @property
+    def delivers_once(self) -> bool:
+        return self.queue.settings.get("max_deliveries") == "1"
+
+    @property
     def is_filter_wider(self) -> bool:
         """Whether the queue's filter is wider than the one that this client has declared."""
         declared, current = self._transport.declared_filters.get(self.queue.name), self._filter

@@ -312,6 +312,9 @@ class Session:
             return 0
         since = time.monotonic() - _PREFETCH_WINDOW_S
         prefetch = sum(started_at > since for started_at in self._recent_starts)
+        if self._requests.delivers_once:
+            # A crash would use up the only delivery of jobs that have not started.
+            prefetch = 0
         # Waiting for half of the prefetched jobs to start keeps the requests large.
         if len(self._waiting) > prefetch // 2:
             return 0

@@ -14,7 +14,8 @@ from datetime import datetime
 from typing import Self
 
 from . import _proto as pb
-from ._errors import HighwaterError, UnavailableError
+from ._cursor import Cursor
+from ._errors import HighwaterError, MissedEventsError, UnavailableError, missed_events
 from ._events import Record
 from ._proto import pubsub_pb2 as pubsub
 from ._stream import Stream
@@ -53,7 +54,10 @@ class _Outage:
 
 
 class Subscription:
-    """An iterator of a topic's events, for one thread. `Client.subscribe` returns it."""
+    """An iterator of a topic's events, for one thread. `Client.subscribe` returns it.
+
+    At a gap, it raises `MissedEventsError` once, and stays open.
+    """
 
     def __init__(self, transport: Transport, topic: str, start: str | datetime, filter: str | None):
         if isinstance(start, datetime):
@@ -61,13 +65,14 @@ class Subscription:
         if not isinstance(start, str) or not start:
             raise ValueError(f"start must be 'start', 'end', a datetime or a cursor, not {start!r}")
         self._transport = transport
-        # Its `start` follows the last response, and `_cursor` the last one that was handled.
-        self._open = pubsub.Open(topic=topic, start=start, filter=filter)
+        self._open = pubsub.Open(topic=topic, filter=filter)
+        # This follows the last response, and `_cursor` the last one that was handled.
+        self._received = Cursor.parse(start)
         self._cursor = ""
         # Replaces `_cursor` at the next read, which shows that the last event was handled.
         self._pending_cursor = ""
         self._open_deadline = transport.deadline()
-        self._records = deque[Record]()
+        self._records = deque[Record | MissedEventsError]()
         self._stream: Stream[pubsub.SubscribeResponse] | None = None
         self._error: Exception | None = None
         self._closed = threading.Event()
@@ -94,7 +99,7 @@ class Subscription:
     def cursor(self) -> str:
         """A `start` that skips no unhandled event. It may repeat the last few.
 
-        An event counts as handled once the loop requests the next one.
+        An event or a gap counts as handled once the loop requests the next event.
         """
         return self._cursor
 
@@ -122,8 +127,13 @@ class Subscription:
         if not self._records or self._is_closed():
             return None
         if len(self._records) == 1:
-            self._pending_cursor = self._open.start
-        return self._records.popleft()
+            self._pending_cursor = str(self._received)
+        item = self._records.popleft()
+        if isinstance(item, MissedEventsError):
+            assert item.cursor
+            self._pending_cursor = item.cursor
+            raise item
+        return item
 
     def _advance(self) -> None:
         """Receives one response, or fails once and backs off. An error is kept for the consumer."""
@@ -145,6 +155,7 @@ class Subscription:
         if not self._cursor:
             timeout_s = min(timeout_s, self._open_deadline - time.monotonic())
         if not (stream := self._stream):
+            self._open.start = self._received.start
             request = pubsub.SubscribeRequest(open=self._open)
             stream = Stream(self._transport, _SUBSCRIBE, request, pubsub.SubscribeResponse)
             self._stream = stream
@@ -162,13 +173,16 @@ class Subscription:
         # The first response only confirms the request.
         if stream.responses > 1:
             self._outage = _Outage()
-        for reset in response.resets:
-            message = "the subscription to %r has lost events; partition %d continues at offset %d"
-            logger.warning(message, self._open.topic, reset.partition, reset.offset)
-        records = deque(_to_record(self._open.topic, it) for it in response.deliveries)
-        self._open.start, self._records = response.cursor, records
-        if not response.deliveries:
-            self._cursor = response.cursor
+        topic, before = self._open.topic, self._received
+        records = deque[Record | MissedEventsError]()
+        if gaps := before.new_gaps(response):
+            records.append(missed_events(topic, dict(gaps), str(before.after_gaps(response))))
+        records.extend(_to_record(topic, it) for it in response.deliveries)
+        self._received = before.after(response)
+        if records:
+            self._records = records
+        else:
+            self._cursor = str(self._received)
 
     def _recover(self, address: str, error: HighwaterError) -> None:
         """Prepares the next attempt, or raises the error if there is none."""

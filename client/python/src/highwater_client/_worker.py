@@ -81,7 +81,7 @@ class _BaseWorker(ABC):
         self._unhandled = _Handler(
             self._fail_unhandled, lambda job: job, False, False, self._time_limit_s
         )
-        self._chain = _middleware.Chain()
+        self._chain: tuple[Callable[..., Any], ...] = ()
         self._has_run = False
         self._start_error: Exception | None = None
 
@@ -164,7 +164,7 @@ class _BaseWorker(ABC):
         if not _accepts(middleware, 2):
             raise TypeError("middleware must take (job, call_next)")
         _middleware.check_kind(middleware, is_async=is_async)
-        self._chain.middleware += (middleware,)
+        self._chain += (middleware,)
 
     def _find(self, job: Job) -> _Handler:
         return self._handlers.get(job.type) or self._handlers.get(None) or self._unhandled
@@ -253,7 +253,7 @@ class Worker(_BaseWorker):
         """Wraps every job in `middleware(job, call_next)`. The first one registered is outermost.
 
         `call_next()` decodes the event, runs the handler, and raises their exceptions. Returning
-        without calling it acknowledges the job, unless the result is a function or a generator. An
+        without calling it fails the job, unless the middleware has called `job.skip()`. An
         exception can be replaced, but not suppressed.
         """
         self._use(middleware, is_async=False)
@@ -278,7 +278,7 @@ class Worker(_BaseWorker):
     def _handle(self, job: Job) -> None:
         with self._settling(job):
             handler = self._begin(job)
-            self._chain.call(job, partial(self._call, handler, job), handler.time_limit_s)
+            _middleware.call(self._chain, job, partial(self._call, handler, job))
 
     def _call(self, handler: _Handler, job: Job) -> None:
         result = handler(job)
@@ -334,7 +334,7 @@ class AsyncWorker(_BaseWorker):
             if limit_s := handler.time_limit_s:
                 timer = self._loop.call_later(limit_s, self._cancel, job, asyncio.current_task())
             try:
-                await self._chain.call_async(job, partial(self._call, handler, job), limit_s)
+                await _middleware.call_async(self._chain, job, partial(self._call, handler, job))
             finally:
                 if timer:
                     timer.cancel()

@@ -1,13 +1,14 @@
 // The client: publishing, scheduling, reading and declarations.
 import { setMaxListeners } from "node:events";
-import { checkInteger, checkKeys, checkPartition, checkText } from "./checks.ts";
+import { checkPartition, checkText } from "./checks.ts";
 import { Cluster } from "./cluster.ts";
 import { type ClientOptions, resolveConfig } from "./config.ts";
 import { declareQueue, declareTopic, type QueueOptions, type TopicOptions } from "./declarations.ts";
 import { closed } from "./errors.ts";
 import { type EncodedEvent, encodeEvent, type NewEvent } from "./events.ts";
 import { type Conditions, type Fence, type Published, Publisher } from "./publisher.ts";
-import { ReceivedEvent } from "./received.ts";
+import { Reader, type ReadOptions } from "./reader.ts";
+import { nextEvent, type ReceivedEvent } from "./received.ts";
 import { Routes } from "./routes.ts";
 import {
   newRequestId,
@@ -20,21 +21,6 @@ import {
 } from "./schedules.ts";
 import { type SubscribeOptions, Subscription } from "./subscription.ts";
 import { type Method, type Request, required, type Response, toNumber } from "./wire.ts";
-
-const FETCH_WAIT_MS = 5000;
-
-export interface ReadOptions {
-  /** Default: 0. */
-  partition?: number;
-  /** The first event to read. Default: `start`. */
-  offset?: number | "start" | "end";
-  /** Whether to wait for new events, instead of stopping where the partition ended at first. */
-  follow?: boolean;
-  /** Makes the broker omit the events that do not match, as in a queue. */
-  filter?: string;
-  /** Makes the iterator throw the signal's reason. */
-  signal?: AbortSignal;
-}
 
 /** A client of one cluster. It connects on first use; share it within a process. */
 export class Client {
@@ -131,43 +117,25 @@ export class Client {
     );
   }
 
-  /** Reads one partition in order. It fails if unread events are trimmed, or the topic is re-created. */
-  async *read(topic: string, options: ReadOptions = {}): AsyncGenerator<ReceivedEvent, void> {
-    checkText("topic", topic);
-    checkKeys("the read's options", options, ["partition", "offset", "follow", "filter", "signal"]);
-    const { partition = 0, offset = "start", follow = false, filter, signal } = options;
-    checkPartition(partition);
-    const isNamed = offset === "start" || offset === "end";
-    if (!isNamed) checkInteger("offset", offset, 0);
-
-    let topicId = (await this.cluster.metadata(topic, { signal })).topics[0]?.id;
-    const fetch = async (position: Request<"ConsumerService/Fetch">["position"], waitMs = 0) => {
-      const request = { topic, topicId, partition, position, waitMsMax: waitMs };
-      const response = filter
-        ? await this.cluster.call(
-            "FilteredConsumerService/Fetch",
-            { fetch: request, filter },
-            { waitMs, signal },
-          )
-        : await this.cluster.call("ConsumerService/Fetch", request, { waitMs, signal });
-      topicId = response.topicId;
-      return response;
+  /**
+   * Reads all partitions, or only one. Each partition's events are in order. At a gap, it throws
+   * `MissedEventsError` once, and another loop can continue. It fails if the topic is re-created.
+   */
+  read(topic: string, options: ReadOptions = {}): AsyncIterableIterator<ReceivedEvent, void> {
+    const items = new Reader(this.cluster, topic, options).items();
+    return {
+      next: () => nextEvent(items),
+      return: () => items.return().then(() => ({ done: true, value: undefined })),
+      [Symbol.asyncIterator]() {
+        return this;
+      },
     };
-    const end = follow ? Infinity : toNumber((await fetch({ end: {} })).nextOffset);
-    let page = await fetch(isNamed ? { [offset]: {} } : { offset });
-    for (;;) {
-      for (const record of page.records) {
-        signal?.throwIfAborted();
-        if (toNumber(record.offset) < end) yield new ReceivedEvent(topic, partition, record);
-      }
-      if (toNumber(page.nextOffset) >= end) return;
-      page = await fetch({ offset: page.nextOffset }, FETCH_WAIT_MS);
-    }
   }
 
   /**
    * Receives the events of all partitions, and resumes by itself after any outage.
-   * Resolves once the stream is open, so every event that is published afterwards is received.
+   * Resolves once the stream is open, so every event that is published afterwards is received, or
+   * reported by a `MissedEventsError`.
    */
   async subscribe(topic: string, options: SubscribeOptions = {}): Promise<Subscription> {
     return new Subscription(this.cluster, topic, options, this.#closing.signal).open();

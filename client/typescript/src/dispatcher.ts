@@ -187,6 +187,8 @@ export class Dispatcher {
   #demand(): number {
     const unfinished = this.#running.size + this.#waiting.length;
     if (this.#locks.size - unfinished >= UNCONFIRMED_MAX) return 0;
+    // A crash would use up the only delivery of prefetched jobs that have not started.
+    if (this.#session.deliversOnce) return this.#options.concurrency - unfinished;
     const since = performance.now() - PREFETCH_WINDOW_MS;
     return (
       this.#options.concurrency + this.#recentStarts.filter((at) => at > since).length - unfinished

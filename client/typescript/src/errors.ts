@@ -64,6 +64,21 @@ export class WrongOffsetError extends HighwaterError {
   readonly nextOffset = Number(this.metadata.next_offset);
 }
 
+/** Events that a reader had not read are gone. Iterating further continues after the gap. */
+export class MissedEventsError extends HighwaterError {
+  /** The offset at which reading continues, for each partition with a gap. */
+  readonly nextOffsets: ReadonlyMap<number, number>;
+  /** A `start` for `subscribe` that continues after the gap. `read` has none. */
+  readonly cursor: string | undefined;
+
+  constructor(topic: string, nextOffsets: ReadonlyMap<number, number>, cursor?: string) {
+    const gaps = Array.from(nextOffsets, ([it, at]) => `partition ${it} continues at offset ${at}`);
+    super("EVENTS_MISSED", `unread events of topic '${topic}' are gone; ${gaps.join(", ")}`);
+    this.nextOffsets = nextOffsets;
+    this.cursor = cursor;
+  }
+}
+
 // A minifier renames classes, but not the keys of an object.
 for (const [value, ErrorClass] of Object.entries({
   HighwaterError,
@@ -75,6 +90,7 @@ for (const [value, ErrorClass] of Object.entries({
   PermissionDeniedError,
   FencedError,
   WrongOffsetError,
+  MissedEventsError,
 }))
   Object.defineProperty(ErrorClass, "name", { value });
 

@@ -5,12 +5,22 @@ import { types } from "node:util";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import { checkInteger, checkKeys, checkPartition, checkText, messageOf } from "./checks.ts";
 import { invalid } from "./errors.ts";
-import { parseJson } from "./json.ts";
+import { ENVELOPE_TYPE, JSON_MEDIA_TYPE, parseJson } from "./json.ts";
 import { currentTrace } from "./trace.ts";
 
 /** What a CloudEvents string must not contain. */
 const FORBIDDEN = /[\p{Cc}\p{Noncharacter_Code_Point}]/gu;
 const JSON_TYPE = "application/json";
+/** The headers that describe one event, and that the library writes for each typed one. */
+const OWN_HEADERS = [
+  "ce_specversion",
+  "ce_id",
+  "ce_source",
+  "ce_type",
+  "ce_time",
+  "ce_partitionkey",
+  "content-type",
+];
 
 /** An event to publish. */
 export interface NewEvent {
@@ -18,7 +28,7 @@ export interface NewEvent {
   value: unknown;
   /** Events with the same key go to one partition, in order. */
   key?: string | Uint8Array | null | undefined;
-  /** Takes precedence over the headers that the library adds. */
+  /** An event with a type keeps its own attributes, such as its ID, if these are another event's. */
   headers?: Readonly<Record<string, string | Uint8Array | null | undefined>> | undefined;
   /** Overrides the partition that the key selects. */
   partition?: number | undefined;
@@ -116,6 +126,8 @@ export interface EncodedEvent {
   value: Buffer | null;
   headers: { key: string; value: Buffer | null }[];
   partition: number | undefined;
+  /** The headers that the library has given a new value for this call. */
+  generated: string[];
 }
 
 /** Encodes and validates an event. Only an asynchronous validator makes the result a promise. */
@@ -135,18 +147,26 @@ export function encodeEvent(event: NewEvent, source: string): EncodedEvent | Pro
   const value = toBytes("value", isJson ? toJson(event.value) : event.value);
   const key = toBytes("key", event.key ?? null);
   if (event.headers) checkPlain("headers", event.headers);
-  const given = Object.entries(event.headers ?? {}).filter(([, text]) => text !== undefined);
-  const headers = given.map(([name, text]) => ({
-    key: name.toWellFormed(),
-    value: toBytes(`header '${name}'`, text),
-  }));
-  const add = (name: string, text: string | undefined) => {
-    if (text && event.headers?.[name] === undefined)
-      headers.push({ key: name, value: Buffer.from(text) });
-  };
-
+  const given = new Map<string, Buffer | null>();
+  for (const [name, text] of Object.entries(event.headers ?? {}))
+    if (text !== undefined) given.set(name.toWellFormed(), toBytes(`header '${name}'`, text));
   let contentType = event.contentType ?? (isJson ? JSON_TYPE : undefined);
   if (event.type !== undefined) {
+    dropForeignAttributes(given, event, contentType);
+  } else if (given.has("ce_type") && event.value !== null && !isBinary(event.value)) {
+    throw invalid(
+      "the header ce_type would give this event the type and ID of another; set type, remove the ce_ headers, or publish the other event's bytes to copy it",
+    );
+  }
+  const headers = Array.from(given, ([name, bytes]) => ({ key: name, value: bytes }));
+  const add = (name: string, text: string | undefined) => {
+    if (text && !given.has(name)) headers.push({ key: name, value: Buffer.from(text) });
+  };
+
+  const generated: string[] = [];
+  if (event.type !== undefined) {
+    if (event.id === undefined && !given.has("ce_id")) generated.push("ce_id");
+    if (!given.has("ce_time")) generated.push("ce_time");
     add("ce_specversion", "1.0");
     add("ce_id", event.id === undefined ? randomId() : toAttribute("id", event.id));
     add("ce_source", source);
@@ -159,14 +179,30 @@ export function encodeEvent(event: NewEvent, source: string): EncodedEvent | Pro
     throw invalid("an event with an id needs a type");
   }
   add("content-type", contentType);
-  const trace = event.headers?.traceparent === undefined ? currentTrace() : undefined;
+  const trace = given.has("traceparent") ? undefined : currentTrace();
   add("traceparent", trace?.traceparent);
   add("tracestate", trace?.tracestate);
 
-  const encoded = { key, value, headers, partition: event.partition };
+  const encoded = { key, value, headers, partition: event.partition, generated };
   // Validate what a consumer will parse: JSON changes dates, maps and NaN.
   const checked = event.schema && validate(event.schema, parseJson(String(value)));
   return checked instanceof Promise ? checked.then(() => encoded) : encoded;
+}
+
+/** Drops what describes the event that `headers` were copied from, or contradicts `event`. */
+function dropForeignAttributes(
+  headers: Map<string, Buffer | null>,
+  event: NewEvent,
+  contentType: string | undefined,
+): void {
+  // Other readers would take the event for a redriven copy, and skip it.
+  for (const name of headers.keys()) if (name.startsWith("dead-letter-")) headers.delete(name);
+  const givenType = String(headers.get("content-type"));
+  if (headers.has("ce_type") || headers.has("ce_specversion") || ENVELOPE_TYPE.test(givenType))
+    for (const name of OWN_HEADERS) headers.delete(name);
+  if (event.id !== undefined) headers.delete("ce_id");
+  const isRefinement = contentType === JSON_TYPE && JSON_MEDIA_TYPE.test(givenType);
+  if (contentType !== undefined && !isRefinement) headers.delete("content-type");
 }
 
 export function randomId(): string {

@@ -1,5 +1,5 @@
 // The public API. `highwater-client/testing` is the only other entry point.
-export { Client, type ReadOptions } from "./client.ts";
+export { Client } from "./client.ts";
 export type { ClientOptions } from "./config.ts";
 export type { QueueOptions, TopicOptions } from "./declarations.ts";
 export {
@@ -8,6 +8,7 @@ export {
   FencedError,
   HighwaterError,
   InvalidRequestError,
+  MissedEventsError,
   NotFoundError,
   PermissionDeniedError,
   UnavailableError,
@@ -18,6 +19,7 @@ export type { WorkerHealth } from "./health.ts";
 export { type Job, Postpone, Reject, Retry } from "./job.ts";
 export type { Middleware } from "./middleware.ts";
 export type { Conditions, Fence, Published } from "./publisher.ts";
+export type { ReadOptions } from "./reader.ts";
 export type { ReceivedEvent } from "./received.ts";
 export type { RecurringOptions, Schedule, ScheduleOptions } from "./schedules.ts";
 export type { SubscribeOptions, Subscription } from "./subscription.ts";

@@ -13,6 +13,7 @@ export class Job extends ReceivedEvent {
   /** 1 for the first delivery, plus 1 for each failed one. */
   readonly deliveryCount: number;
   readonly #lock: Lock;
+  #isSkipped = false;
 
   /** @internal */
   constructor(topic: string, message: QueueMessage, lock: Lock) {
@@ -24,6 +25,19 @@ export class Job extends ReceivedEvent {
   /** Aborts at the time limit, if the job's lock is lost, or if the shutdown has timed out. */
   get signal(): AbortSignal {
     return this.#lock.signal;
+  }
+
+  /**
+   * Lets middleware acknowledge the event by returning without calling `next`. If the handler does
+   * run, its outcome applies.
+   */
+  skip(): void {
+    this.#isSkipped = true;
+  }
+
+  /** @internal */
+  get isSkipped(): boolean {
+    return this.#isSkipped;
   }
 }
 

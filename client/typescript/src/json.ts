@@ -2,6 +2,9 @@
 import { messageOf } from "./checks.ts";
 import { invalid } from "./errors.ts";
 
+export const JSON_MEDIA_TYPE = /^[^;]*[/+]json\s*(;|$)/i;
+export const ENVELOPE_TYPE = /^\s*application\/cloudevents\+json\s*(;|$)/i;
+
 /**
  * An unsafe integer has at least 16 digits. Most events have none, and skip the slower scan. V8 skips
  * ahead only if the digits are written out, which is four times as fast as `\d{16}`.

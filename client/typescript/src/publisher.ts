@@ -13,6 +13,7 @@ import {
   withWritten,
 } from "./errors.ts";
 import type { EncodedEvent } from "./events.ts";
+import { fingerprint } from "./fingerprint.ts";
 import type { Route, Routes } from "./routes.ts";
 import { required, toNumber } from "./wire.ts";
 
@@ -48,8 +49,13 @@ export interface Conditions {
   expectedOffset?: number | undefined;
   /** A claim that must still be the newest, or the call fails with `FencedError`. */
   fence?: Fence | undefined;
-  /** Makes a repeated call, even from another process, return the original positions. */
+  /**
+   * Makes a repeated call, even from another process, return the original positions. If its events
+   * differ, it fails with `AlreadyExistsError` and the reason `ID_REUSED`.
+   */
   idempotencyKey?: string | undefined;
+  /** Makes a call with a used `idempotencyKey` a duplicate even if its events differ. */
+  firstWins?: boolean | undefined;
 }
 
 /** Events of one call that are sent to one partition in one request. */
@@ -169,14 +175,17 @@ export class Publisher {
   async #send(route: Route, batch: Batch): Promise<void> {
     const { topic, topicId } = route;
     const [{ chunk, conditions, deadline }] = batch;
+    const { expectedOffset, fence, idempotencyKey, firstWins } = conditions;
+    const records = batch.flatMap((pending) => pending.chunk.records);
     const request = {
       topicId,
-      request: {
-        topic,
-        partition: chunk.partition,
-        records: batch.flatMap((pending) => pending.chunk.records),
+      request: { topic, partition: chunk.partition, records },
+      conditions: {
+        expectedOffset,
+        fence,
+        idempotencyKey: idempotencyKey ?? randomUUID(),
+        fingerprint: idempotencyKey === undefined || firstWins ? undefined : fingerprint(records),
       },
-      conditions: { ...conditions, idempotencyKey: conditions.idempotencyKey ?? randomUUID() },
     };
     try {
       const { acks } = await this.#cluster.call("ConditionalProducerService/Produce", request, {
@@ -186,7 +195,7 @@ export class Publisher {
       const { baseOffset, duplicate } = required(acks[0]);
       let offset = toNumber(baseOffset);
       for (const pending of batch) {
-        pending.resolve(offset, duplicate && conditions.idempotencyKey !== undefined);
+        pending.resolve(offset, duplicate && idempotencyKey !== undefined);
         offset += pending.chunk.records.length;
       }
     } catch (error) {
@@ -202,10 +211,11 @@ export class Publisher {
 }
 
 function checkConditions(conditions: Conditions, events: number): void {
-  checkKeys("the conditions", conditions, ["expectedOffset", "fence", "idempotencyKey"]);
+  checkKeys("the conditions", conditions, ["expectedOffset", "fence", "idempotencyKey", "firstWins"]);
   checkInteger("expectedOffset", conditions.expectedOffset, 0);
   if (conditions.idempotencyKey !== undefined)
     checkText("idempotencyKey", conditions.idempotencyKey);
+  else if (conditions.firstWins) throw invalid("firstWins needs an idempotencyKey");
   if (conditions.fence !== undefined && typeof conditions.fence?.epoch !== "number")
     throw invalid("fence must be a result of claimFence");
   if (events === 0 && needsOnePartition(conditions))

@@ -1,15 +1,13 @@
 // Events that were read from a topic or a queue, in either CloudEvents mode or in none.
 import { isUtf8 } from "node:buffer";
-import { invalid } from "./errors.ts";
+import { invalid, MissedEventsError } from "./errors.ts";
 import { type EventType, validate } from "./events.ts";
 import type { FetchedRecord } from "./generated/protocol.ts";
-import { parseJson } from "./json.ts";
+import { ENVELOPE_TYPE, JSON_MEDIA_TYPE, parseJson } from "./json.ts";
 import { toNumber } from "./wire.ts";
 
 /** The schema registry's wire format starts with a zero byte and a 32-bit ID. */
 const SCHEMA_ID_BYTES = 5;
-const JSON_TYPE = /^[^;]*[/+]json\s*(;|$)/i;
-const ENVELOPE_TYPE = /^\s*application\/cloudevents\+json\s*(;|$)/i;
 
 /** An event in a topic. */
 export class ReceivedEvent {
@@ -68,7 +66,7 @@ export class ReceivedEvent {
     const contentType = this.#envelope
       ? this.attribute("datacontenttype")
       : this.header("content-type");
-    if (contentType === undefined || JSON_TYPE.test(contentType)) return this.json();
+    if (contentType === undefined || JSON_MEDIA_TYPE.test(contentType)) return this.json();
     return this.#payload((bytes) =>
       bytes && /^text\//i.test(contentType) ? bytes.toString() : bytes,
     );
@@ -92,6 +90,18 @@ export class ReceivedEvent {
     if (typeof base64 === "string") return decode(Buffer.from(base64, "base64"));
     return data === undefined ? decode(null) : data;
   }
+}
+
+/** A gap is an item, because a generator cannot continue after it has thrown. */
+export type Item = ReceivedEvent | MissedEventsError;
+
+/** Returns the next event, or throws the gap before it. */
+export async function nextEvent(
+  items: AsyncGenerator<Item, void>,
+): Promise<IteratorResult<ReceivedEvent, void>> {
+  const next = await items.next();
+  if (next.value instanceof MissedEventsError) throw next.value;
+  return next as IteratorResult<ReceivedEvent, void>;
 }
 
 function decodeJson(value: Buffer | null): unknown {

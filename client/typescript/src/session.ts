@@ -30,6 +30,7 @@ export class QueueSession {
   /** The duration of a renewed lock. */
   lockMs = Infinity;
   dropsFailures = false;
+  deliversOnce = false;
   /** The retriable error of the latest request, unless that succeeded. */
   outage: HighwaterError | undefined;
   readonly #cluster: Cluster;
@@ -104,6 +105,7 @@ export class QueueSession {
     this.#queueId ??= id;
     this.lockMs = parseDuration(required(settings.lock));
     this.dropsFailures = settings.on_failure === "drop";
+    this.deliversOnce = settings.max_deliveries === "1";
     this.#filter = settings.filter ?? "";
     const { broker } = await this.#cluster.metadata(topic, options);
     this.outage = undefined;

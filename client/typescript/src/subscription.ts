@@ -3,9 +3,17 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { types } from "node:util";
 import { checkKeys, checkText } from "./checks.ts";
 import { backoffs, type CallOptions, type Cluster } from "./cluster.ts";
-import { closed, hasReason, HighwaterError, invalid, UnavailableError } from "./errors.ts";
+import { Cursor } from "./cursor.ts";
+import {
+  closed,
+  hasReason,
+  HighwaterError,
+  invalid,
+  MissedEventsError,
+  UnavailableError,
+} from "./errors.ts";
 import type { pubsub_Delivery, pubsub_SubscribeResponse } from "./generated/protocol.ts";
-import { ReceivedEvent } from "./received.ts";
+import { type Item, nextEvent, ReceivedEvent } from "./received.ts";
 import type { ResponseStream } from "./stream.ts";
 import { required, toNumber } from "./wire.ts";
 
@@ -23,7 +31,10 @@ export interface SubscribeOptions {
   signal?: AbortSignal | undefined;
 }
 
-/** The events of all partitions of a topic, for one loop. Leaving the loop closes it. */
+/**
+ * The events of all partitions of a topic, for one loop. Leaving the loop closes it. At a gap, it
+ * throws `MissedEventsError` once, and another loop can continue.
+ */
 export class Subscription implements AsyncIterable<ReceivedEvent> {
   readonly #cluster: Cluster;
   readonly #topic: string;
@@ -33,7 +44,7 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
   readonly #events = this.#iterate();
   readonly #outdatedNodes = new Set<string>();
   #stream: ResponseStream<typeof SUBSCRIBE> | undefined;
-  #cursor: string;
+  #cursor: Cursor;
   #reportAt = 0;
 
   /** @internal */
@@ -49,7 +60,7 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
     this.#topic = topic;
     this.#filter = filter;
     this.#signal = signal;
-    this.#cursor = typeof start === "string" ? start : start.toISOString();
+    this.#cursor = Cursor.parse(typeof start === "string" ? start : start.toISOString());
     const close = () => this.close();
     for (const source of [signal, closing]) {
       source?.addEventListener("abort", close);
@@ -60,11 +71,11 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
   }
 
   /**
-   * A `start` that skips no unhandled event. It may repeat the last few. An event counts as handled
-   * once the loop requests the next one.
+   * A `start` that skips no unhandled event. It may repeat the last few. An event or a gap counts as
+   * handled once the loop requests the next event.
    */
   get cursor(): string {
-    return this.#cursor;
+    return String(this.#cursor);
   }
 
   /** Ends the iteration. */
@@ -79,11 +90,11 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
 
   [Symbol.asyncIterator](): AsyncIterator<ReceivedEvent, void> {
     return {
-      next: () => this.#events.next(),
+      next: () => nextEvent(this.#events),
       // A generator would only return after the event that it is waiting for.
       return: () => {
         this.close();
-        return this.#events.return();
+        return this.#events.return().then(() => ({ done: true, value: undefined }));
       },
     };
   }
@@ -91,7 +102,8 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
   /** @internal */
   async open(): Promise<this> {
     try {
-      this.#cursor = (await this.#connect({ deadline: this.#cluster.deadline() })).cursor;
+      const response = await this.#connect({ deadline: this.#cluster.deadline() });
+      this.#cursor = this.#cursor.after(response);
       return this;
     } catch (error) {
       this.close();
@@ -100,25 +112,26 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
     }
   }
 
-  async *#iterate(): AsyncGenerator<ReceivedEvent, void> {
+  async *#iterate(): AsyncGenerator<Item, void> {
     const { signal } = this.#closed;
     try {
       for (;;) {
-        const { deliveries, resets, cursor } = await this.#receive();
-        for (const { partition, offset } of resets) {
-          console.warn(
-            "highwater: the subscription to '%s' has lost events; partition %d continues at offset %d",
-            this.#topic,
-            partition,
-            toNumber(offset),
-          );
+        const response = await this.#receive();
+        const gaps = this.#cursor.newGaps(response);
+        const after = this.#cursor.after(response);
+        if (gaps.length > 0) {
+          const next = this.#cursor.afterGaps(response);
+          // A loop that ends with this error does not close the subscription.
+          this.#disconnect();
+          yield new MissedEventsError(this.#topic, new Map(gaps), String(next));
+          this.#cursor = next;
         }
-        for (const delivery of deliveries) {
+        for (const delivery of response.deliveries) {
           signal.throwIfAborted();
           yield toEvent(this.#topic, delivery);
         }
         // Only the next read gets here, so a loop that fails keeps the cursor before its event.
-        this.#cursor = cursor;
+        this.#cursor = after;
       }
     } catch (error) {
       this.#signal?.throwIfAborted();
@@ -134,6 +147,8 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
     const delays = backoffs();
     for (;;) {
       signal.throwIfAborted();
+      if (!this.#stream)
+        await this.#connect({ deadline: Infinity, shouldRetry: (error) => this.#report(error) });
       const stream = required(this.#stream);
       try {
         return await stream.receive(SILENCE_MS);
@@ -144,14 +159,13 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
         this.#report(error);
       }
       await sleep(delays.next().value, undefined, { signal });
-      await this.#connect({ deadline: Infinity, shouldRetry: (error) => this.#report(error) });
     }
   }
 
   /** Opens a stream at the cursor, and returns its first response, which has no events. */
   async #connect(retries: CallOptions): Promise<pubsub_SubscribeResponse> {
     const options = { ...retries, signal: this.#closed.signal };
-    const open = { topic: this.#topic, start: this.#cursor, filter: this.#filter };
+    const open = { topic: this.#topic, start: this.#cursor.start, filter: this.#filter };
     await this.#cluster.metadata(this.#topic, options);
     return this.#cluster.openStream(SUBSCRIBE, { open }, options, async (stream, timeoutMs) => {
       this.#stream = stream;

@@ -9,7 +9,7 @@ import { SettleAction } from "./generated/protocol.ts";
 import { toHealth, type WorkerHealth } from "./health.ts";
 import { type Job, Postpone, Reject, Retry, unwrapAggregate } from "./job.ts";
 import { ACKNOWLEDGE, type Outcome, RELEASE } from "./locks.ts";
-import { Chain, type Middleware } from "./middleware.ts";
+import { callThrough, type Middleware } from "./middleware.ts";
 import { QueueSession } from "./session.ts";
 import { withTrace } from "./trace.ts";
 
@@ -58,7 +58,7 @@ export class Worker {
   readonly #dispatcher: Dispatcher;
   /** By event type. `undefined` is the key of `otherwise`. */
   readonly #registrations = new Map<string | undefined, Registration>();
-  readonly #chain = new Chain();
+  #chain: readonly Middleware[] = [];
   #run: Promise<void> | undefined;
   #startError: Error | undefined;
 
@@ -122,9 +122,8 @@ export class Worker {
   /** Wraps every job in `middleware`. The first one registered is outermost. */
   use(middleware: Middleware): this {
     if (typeof middleware !== "function") throw invalid("middleware must be a function");
-    // Its jobs would be acknowledged without running.
     if (types.isGeneratorFunction(middleware)) throw invalid("middleware cannot be a generator");
-    this.#chain.add(middleware);
+    this.#chain = [...this.#chain, middleware];
     return this;
   }
 
@@ -219,7 +218,7 @@ export class Worker {
     try {
       const find = (name: string) => job.header(name) ?? job.attribute(name);
       await withTrace({ traceparent: find("traceparent"), tracestate: find("tracestate") }, () =>
-        this.#chain.call(job, call, this.#timeLimitMs(job)),
+        callThrough(this.#chain, job, call),
       );
       return ACKNOWLEDGE;
     } catch (thrown) {

@@ -178,6 +178,25 @@ describe("client", { concurrency: 4 }, () => {
     assert.deepEqual([first.duplicate, await pay()], [false, { ...first, duplicate: true }]);
   });
 
+  test("reused_key", async () => {
+    await client.declareTopic("reused");
+    const event = { type: "order.placed", value: { id: 1 } };
+    const key = { idempotencyKey: "k" };
+    await client.publish("reused", event, key);
+    const traced = { ...event, headers: { traceparent: "another" } };
+    assert((await client.publish("reused", traced, key)).duplicate);
+    for (const change of [{ value: { id: 2 } }, { type: "order.cancelled" }, { id: "chosen" }]) {
+      const other = { ...event, ...change };
+      await assert.rejects(client.publish("reused", other, key), {
+        name: "AlreadyExistsError",
+        reason: "ID_REUSED",
+      });
+      assert((await client.publish("reused", other, { ...key, firstWins: true })).duplicate);
+    }
+    assert.equal((await readAll(client, "reused")).length, 1);
+    await assert.rejects(client.publish("reused", event, { firstWins: true }), InvalidRequestError);
+  });
+
   test("publishing continues in a re-created topic, and reading does not", async () => {
     await client.declareTopic("again");
     await client.publish("again", { value: "old" });

@@ -3,6 +3,8 @@ import { after, before, describe, test } from "node:test";
 import { defineEvent, InvalidRequestError, type NewEvent } from "highwater-client";
 import { startBroker, type TestBroker } from "highwater-client/testing";
 import { z } from "zod";
+import { encodeEvent } from "../dist/cjs/events.js";
+import { fingerprint } from "../dist/cjs/fingerprint.js";
 import { readAll } from "./support.ts";
 
 describe("events", () => {
@@ -45,6 +47,42 @@ describe("events", () => {
     const user = (id: z.ZodType) => defineEvent("user", { schema: z.object({ id }) });
     assert.deepEqual(await event.decode(user(z.coerce.string())), { id: "9007199254740993" });
     await assert.rejects(event.decode(user(z.number())), InvalidRequestError);
+  });
+
+  test("forwarded_headers", async () => {
+    const [cause] = await roundTrip("cause", [
+      { type: "cause", key: "old", value: "text", headers: { tenant: "north" } },
+    ]);
+    assert(cause);
+    const headers = Object.fromEntries(cause.headers.map(({ key, value }) => [key, value]));
+    const [keyed, chosen, copy, ...retyped] = await roundTrip("effects", [
+      { ...defineEvent<{ id: string }>("order", { key: "id" })({ id: "ann" }), headers },
+      { type: "effect", value: {}, id: "mine", headers: { ...headers, "dead-letter-group": "g" } },
+      { value: cause.value, headers },
+      ...["application/cloudevents+json", "text/plain"].map((it) => ({
+        type: "effect",
+        value: {},
+        headers: { "content-type": it },
+      })),
+    ]);
+    assert.deepEqual(
+      [keyed?.type, keyed?.attribute("partitionkey"), keyed?.header("tenant"), keyed?.data()],
+      ["order.v1", "ann", "north", { id: "ann" }],
+    );
+    assert.notEqual(keyed?.id, cause.id);
+    assert.deepEqual([chosen?.id, chosen?.attribute("partitionkey")], ["mine", undefined]);
+    assert.equal(chosen?.header("dead-letter-group"), undefined);
+    assert.deepEqual(copy?.headers, cause.headers);
+    for (const event of retyped) assert.deepEqual([event.type, event.data()], ["effect", {}]);
+    await assert.rejects(broker.client.publish("effects", { value: {}, headers }), /set type/);
+  });
+
+  test("a fingerprint is the same in every client", async () => {
+    const of = async (...events: NewEvent[]) =>
+      fingerprint(await Promise.all(events.map((event) => encodeEvent(event, "/source"))));
+    assert.equal(await of({ value: "v" }), 756_162_100);
+    const headers = { b: "", "\u{1f600}": null, "\uffff": "1", baggage: "x" };
+    assert.equal(await of({ value: null, key: "k", headers }, { value: {}, type: "t" }), 241_182_287);
   });
 
   test("values that JavaScript has published arrive unchanged", async () => {

@@ -93,7 +93,7 @@ describe("around a handler", { concurrency: true }, () => {
     const worker = await newWorker("skipped", 2, { concurrency: 1 });
     const handled: number[] = [];
     worker.otherwise(({ offset }) => handled.push(offset));
-    worker.use(({ offset }, next) => offset > 0 && next().then(next));
+    worker.use((job, next) => (job.offset > 0 ? next().then(next) : job.skip()));
     assert.match((await runUntilDead(worker, "skipped", 1))[1], /only once/);
     assert.deepEqual([handled, (await counts("skipped")).acknowledged], [[1], 1]);
     for (const middleware of [undefined, function* () {}])
@@ -115,8 +115,9 @@ describe("around a handler", { concurrency: true }, () => {
       assert.match(String(reason), /failed/);
   });
 
-  test("middleware: one that returns its work acknowledges nothing", async () => {
+  test("explicit_skip: middleware that returns without it acknowledges nothing", async () => {
     const mistakes: Middleware[] = [
+      () => undefined,
       (_, next) => next,
       async (_, next) => next,
       (_, next) => () => next(),
@@ -128,7 +129,7 @@ describe("around a handler", { concurrency: true }, () => {
     const worker = await newWorker("uncalled", mistakes.length);
     worker.otherwise(() => undefined).use((job, next) => mistakes[job.offset]?.(job, next));
     for (const reason of Object.values(await runUntilDead(worker, "uncalled", mistakes.length)))
-      assert.match(String(reason), /without calling next/);
+      assert.match(String(reason), /job\.skip\(\)/);
   });
 
   test("middleware: one that drops its promise chain acknowledges nothing", async () => {
@@ -140,26 +141,21 @@ describe("around a handler", { concurrency: true }, () => {
         .catch(() => undefined);
     });
     for (const reason of Object.values(await runUntilDead(worker, "late", 3)))
-      assert.match(String(reason), /after returning/);
+      assert.match(String(reason), /without running the handler/);
   });
 
-  /** Returns how many of the skipped jobs were acknowledged. */
-  async function skip(queue: string, jobs: number, options: WorkerOptions): Promise<number> {
-    const worker = await newWorker(queue, jobs, options);
-    worker.otherwise(() => assert.fail()).use(() => "duplicate");
-    await runUntil(worker, async () => (await counts(queue)).finished === jobs);
-    return Number((await counts(queue)).acknowledged);
-  }
-
-  test("middleware: skips wait once", async () => {
-    // If each waited, these would outlast the test.
-    assert.equal(await skip("duplicates", 200, { concurrency: 1 }), 200);
-  });
-
-  test("middleware: a skip waits within the time limit", async () => {
-    // The whole wait would exceed the limit each time, and a busy machine does so only at times.
-    let attempt = 0;
-    await until(async () => (await skip(`hurried-${attempt++}`, 1, { timeLimitMs: 900 })) === 1);
+  test("explicit_skip: it acknowledges, unless the handler fails", async () => {
+    const worker = await newWorker("duplicates", 2);
+    worker.otherwise(() => assert.fail("it ran"));
+    worker.use((_, next) => next().catch(() => undefined));
+    worker.use((job, next) => {
+      job.skip();
+      return job.offset > 0 && next();
+    });
+    await runUntil(worker, async () => (await counts("duplicates")).finished === 2);
+    const [letter] = await readFirst(broker.client, "duplicates.dead-letter", 1);
+    assert.match(String(letter?.header("dead-letter-reason")), /it ran/);
+    assert.equal((await counts("duplicates")).acknowledged, 1);
   });
 
   test("a handler that returns a generator fails", async () => {

@@ -3,7 +3,6 @@ import { once } from "node:events";
 import * as http2 from "node:http2";
 import type { AddressInfo } from "node:net";
 import { after, before, describe, test } from "node:test";
-import { format } from "node:util";
 import { Client, defineEvent, NotFoundError, type ReceivedEvent } from "highwater-client";
 import { startBroker, type TestBroker } from "highwater-client/testing";
 import { cli, range, readAll, startProxy, until } from "./support.ts";
@@ -38,7 +37,7 @@ describe("subscriptions", { concurrency: 4 }, () => {
 
     // The broker delivers the type of an event from PubSubService/Publish without its header.
     const headers = { ce_source: "/highwater/pubsub", ce_type: Order.type };
-    await client.publish("feed", { value: { id: 2 }, headers });
+    await client.publish("feed", { value: Buffer.from('{"id":2}'), headers });
     for (const start of ["start", new Date(Date.now() - 3_600_000)]) {
       const orders = await client.subscribe("feed", { start, filter: `type=${Order.type}` });
       for (const [index, event] of (await take(orders, 2)).entries())
@@ -46,7 +45,7 @@ describe("subscriptions", { concurrency: 4 }, () => {
     }
   });
 
-  test("subscribe from a cursor, after which events may be lost", async (t) => {
+  test("subscribe from a cursor", async () => {
     await client.declareTopic("resumed");
     const subscription = await client.subscribe("resumed");
     const cursors = [subscription.cursor];
@@ -63,11 +62,6 @@ describe("subscriptions", { concurrency: 4 }, () => {
       (await take(await client.subscribe("resumed", { start }), 1))[0]?.offset ?? NaN;
     for (const [index, handled] of [0, 0, 1, 2].entries())
       assert((await firstAfter(cursors[index])) <= handled);
-
-    const warn = t.mock.method(console, "warn", () => undefined);
-    await cli(broker.servers, ["--yes", "topic", "trim", "resumed", "--to=2"]);
-    assert.equal(await firstAfter(cursors[0]), 2);
-    assert.match(format(...(warn.mock.calls[0]?.arguments ?? [])), /0 continues at offset 2/);
   });
 
   test("the cursor passes an event only at the next read", async () => {

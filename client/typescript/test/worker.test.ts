@@ -460,6 +460,23 @@ describe("worker", { concurrency: 6 }, () => {
     assert.equal(started, 102);
   });
 
+  test("single_delivery: no job is prefetched", async () => {
+    await fillQueue(client, "once", 300, { maxDeliveries: 1 });
+    let started = 0;
+    let others: Job[] | undefined;
+    const busy = newWorker("once", { concurrency: 2 }).otherwise(
+      () => ++started > 100 && until(() => others),
+    );
+    await runUntil(busy, async () => {
+      if (started < 102) return false;
+      const { acknowledged, in_flight: inFlight } = await counts("once");
+      if (acknowledged !== 100) return false;
+      others = [];
+      assert.equal(inFlight, 2);
+      return true;
+    });
+  });
+
   test("graceful_shutdown", async () => {
     await fillQueue(client, "graceful", 5);
     const exited = run(process.execPath, [

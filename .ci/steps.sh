@@ -17,7 +17,7 @@ quick_tier=(fmt lists scripts clippy lints unit)
 checks=(
     rebuilds test portable machine upgrade
     samples libraries objectstorage storeddata packages compatibility archive compose console http
-    flights powerloss chaos combined kafka composeflights
+    flights powerloss defaults chaos combined kafka composeflights
     scripts typescript deny advisories patch clippy doc instructions
 )
 default_tier=(tools fmt lists build "${checks[@]}")
@@ -37,7 +37,7 @@ lanes=(
     # The steps up to `packages` install tools that the fault runs share.
     '+build +release samples libraries objectstorage storeddata packages console http compatibility'
     '+test +packages chaos combined'
-    '+test +packages flights powerloss kafka'
+    '+test +packages flights powerloss defaults kafka'
     # It takes less time than the build. In an idle lane it would starve, and then run alone.
     '+tools clippy'
     '+kafka kafkacopy kafkadiff scenarios1 scenarios2'
@@ -65,6 +65,7 @@ declare -A paths=(
     [chaos]='platform/ storage/ broker/raft/ broker/core/ broker/features/ broker/server/src/kafka broker/server/src/service'
     [combined]="$broker_paths client/ cli/ deploy/prometheus/"
     [libraries]="$broker_paths client/ cli/ docs/guides/ examples/shop/"
+    [defaults]="$broker_paths client/ cli/"
     [kafka]=$broker_paths
     [http]="$web_paths deploy/nginx/"
     [typescript]="$web_paths eslint.config.mjs proto/protos/highwater/pubsub/ client/typescript/ examples/shop/shipping/"
@@ -491,6 +492,10 @@ step_generated() { cargo run --quiet --locked --manifest-path proto/generate/Car
 # The fuzz targets are outside the workspace, so no other step compiles them.
 step_fuzzbuild() { cargo check --quiet --manifest-path fuzz/Cargo.toml; }
 
+step_defaults() {
+    local seed
+    for seed in 1 $(is_brief || seq 2 8); do NO_BUILD=1 scripts/defaults --seed "$seed"; done
+}
 step_shop() { run_scripts shop; }
 step_quotas() { run_scripts quotas; }
 step_httpclients() { run_scripts http/clients; }

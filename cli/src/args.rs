@@ -385,7 +385,11 @@ pub(crate) enum Group {
     /// Delete a group and its committed offsets. The group must have no members.
     Delete {
         /// Group name.
-        name: String,
+        #[arg(required_unless_present = "idle")]
+        name: Option<String>,
+        /// Delete every group that has had no member and no commit for this long, such as 30d.
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with_all = ["name", "wait"])]
+        idle: Option<Duration>,
         /// Wait up to --timeout for the group to become empty.
         #[arg(long)]
         wait: bool,
@@ -395,11 +399,12 @@ pub(crate) enum Group {
     },
     /// List the dead letters that are waiting.
     DeadLetters(GroupLetterArgs),
-    /// Publish waiting dead letters to their original partitions. Workers of other groups skip them.
+    /// Publish waiting dead letters to their original partitions. Queues skip them.
     Redrive {
         #[command(flatten)]
         group: GroupLetterArgs,
-        /// Also publish to a compacted topic, where a letter replaces any newer value of its key.
+        /// Also publish to a topic that other groups read, or to a compacted one, where a letter
+        /// replaces any newer value of its key.
         #[arg(long)]
         republish: bool,
         /// Also redrive selected letters that are not waiting. Their events may have succeeded.

@@ -68,6 +68,7 @@ const MISSPELLED_VARIABLE: &str = "HIGHWATER_SERVER";
 fn warn_of_lost_events(lost: &LostEvents) {
     static SEEN: Mutex<BTreeSet<(String, u32, i64)>> = Mutex::new(BTreeSet::new());
     let gap = (lost.topic.clone(), lost.partition, lost.offsets.end);
+    consume::note_missed_events();
     if SEEN.lock().unwrap_or_else(PoisonError::into_inner).insert(gap) {
         output::notice(&format!("warning: {lost}"));
     }

@@ -249,7 +249,8 @@ impl Step {
     /// Returns the step that gives a topic another replication factor.
     pub(crate) fn set_replication_factor(current: &TopicListing, factor: u32) -> Self {
         let name = current.name.clone();
-        let how = format!("replicas: {} -> {factor}", current.replication_factor);
+        let origin = if current.follows_default_replicas { " (the default)" } else { "" };
+        let how = format!("replicas: {}{origin} -> {factor}", current.replication_factor);
         Self::new(
             Change::Alter,
             format!("topic {name}"),
@@ -387,6 +388,7 @@ mod tests {
                 id: String::new(),
                 partitions,
                 replication_factor: 1,
+                follows_default_replicas: false,
                 config: new.config,
             }
         };

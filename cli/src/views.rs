@@ -272,7 +272,7 @@ pub(crate) struct TopicListView {
 
 impl From<TopicListing> for TopicListView {
     fn from(topic: TopicListing) -> Self {
-        let TopicListing { name, id, partitions, replication_factor, config } = topic;
+        let TopicListing { name, id, partitions, replication_factor, config, .. } = topic;
         let topic = TopicSummaryView { name, id, partitions, replication_factor, config };
         Self { topic, size_bytes: None, remote_bytes: None, mirror: None }
     }

@@ -594,6 +594,18 @@ pub enum ConsumeError {
         /// The offset at which reading continues.
         truncated_to: i64,
     },
+    /// Events were deleted before the reader got them, or were lost to damage. This is reported once,
+    /// and reading continues after `offsets`.
+    #[error("partition {partition} of '{topic}': offsets {} to {} (exclusive) are gone; reading continues after them", offsets.start, offsets.end)]
+    #[non_exhaustive]
+    Missed {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: u32,
+        /// The offsets that the reader skips.
+        offsets: std::ops::Range<i64>,
+    },
     /// A corrupt batch arrived. The partition stops until `seek` restarts it.
     #[error("partition {partition} of '{topic}': corrupt batch at offset {offset}: {source}")]
     Damaged {
@@ -662,7 +674,10 @@ impl ConsumeError {
     /// action.
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Stalled { .. } | Self::MembershipLost { .. } | Self::Truncated { .. } => true,
+            Self::Stalled { .. }
+            | Self::MembershipLost { .. }
+            | Self::Truncated { .. }
+            | Self::Missed { .. } => true,
             Self::CannotSubscribe { refusal, .. } | Self::NotCommitted { refusal } => {
                 refusal.is_retriable()
             }
@@ -690,6 +705,7 @@ impl ConsumeError {
             Self::Stalled { last, .. } | Self::MembershipLost { last, .. } => last.reason(),
             Self::Damaged { .. } => reason::INVALID_BATCH,
             Self::Truncated { .. } => reason::LOG_TRUNCATED,
+            Self::Missed { .. } => reason::EVENTS_MISSED,
             Self::NoSuchPartition { .. } => reason::UNKNOWN_PARTITION,
         }
     }

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 
 #[doc(hidden)]
+pub use highwater_wire::consent::Consent;
+#[doc(hidden)]
 pub use highwater_wire::deletion::{
     DEAD_LETTER_KEYS, DESTRUCTIVE_QUEUE_KEYS, DESTRUCTIVE_TOPIC_KEYS,
 };

@@ -29,7 +29,8 @@ impl fmt::Display for LostEvents {
     }
 }
 
-/// Reports the losses among the `batches` that a reader has fetched from offset `from`.
+/// Reports the losses among the `batches` that a reader has fetched from offset `from`. Without a
+/// `listener`, it returns them.
 #[inline]
 pub(crate) fn report(
     listener: Option<fn(&LostEvents)>,
@@ -37,12 +38,17 @@ pub(crate) fn report(
     partition: u32,
     from: i64,
     batches: &[Bytes],
-) {
+) -> Vec<LostEvents> {
+    let mut unreported = Vec::new();
     let losses = batches.iter().filter(|batch| is_loss(batch));
     for header in losses.filter_map(|batch| BatchHeader::read(batch).ok()) {
         let offsets = header.base_offset.max(from)..header.last_offset() + 1;
         let lost = LostEvents { topic: topic.to_owned(), partition, offsets };
         tracing::warn!("{lost}");
-        listener.inspect(|listener| listener(&lost));
+        match listener {
+            Some(listener) => listener(&lost),
+            None => unreported.push(lost),
+        }
     }
+    unreported
 }

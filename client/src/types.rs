@@ -87,6 +87,8 @@ pub struct TopicListing {
     pub partitions: u32,
     /// Replicas of each partition.
     pub replication_factor: u32,
+    /// Whether the replication factor follows the cluster's default as nodes join.
+    pub follows_default_replicas: bool,
     /// Configuration that differs from the defaults.
     pub config: BTreeMap<String, String>,
 }
@@ -464,8 +466,22 @@ impl From<NewTopic> for v1::TopicServiceCreateRequest {
 
 impl From<v1::TopicSummary> for TopicListing {
     fn from(topic: v1::TopicSummary) -> Self {
-        let v1::TopicSummary { name, id, partitions, replication_factor, config } = topic;
-        Self { name, id, partitions, replication_factor, config: config.into_iter().collect() }
+        let v1::TopicSummary {
+            name,
+            id,
+            partitions,
+            replication_factor,
+            follows_default_replicas,
+            config,
+        } = topic;
+        Self {
+            name,
+            id,
+            partitions,
+            replication_factor,
+            follows_default_replicas,
+            config: config.into_iter().collect(),
+        }
     }
 }
 

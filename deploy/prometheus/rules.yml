@@ -139,6 +139,22 @@ groups:
           summary: "the oldest event of queue {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}"
           action: "broker-cli queue describe NAME shows why each partition is not delivering"
 
+      - alert: HighwaterQueueStalled
+        expr: sum by (job, queue) (highwater_queue_partitions{state="stalled"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "queue {{ $labels.queue }} has ready events, and makes no progress"
+          action: "broker-cli queue describe NAME shows what they wait for"
+
+      - alert: HighwaterQueueHoldsEvents
+        expr: sum by (job, queue) (highwater_queue_held_bytes) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "queue {{ $labels.queue }} keeps {{ $value | humanize1024 }}B from its topic's retention or compaction"
+          action: "let its workers finish the events, or give them up: delete the queue, or set its retention to topic"
+
       - alert: HighwaterQueueMessagesExpired
         # The sum dips while a partition has no leader, so compare with an earlier maximum.
         # Without one, compare a new queue with 0, and a newly scraped cluster with its lowest count.
@@ -153,7 +169,7 @@ groups:
         # Compare with the lowest count in 30 minutes, since retention lowers it, or with 0 for a new topic: the
         # first dead letter creates it. The count of a large partition is an estimate, so the log must have grown too.
         # With compact metrics, compare a topic's offsets. Their sum dips or doubles while leaders change, hence the quantiles.
-        expr: sum by (job, topic) ((max by (job, topic, partition) (highwater_partition_dead_letters{partition!=""}) unless max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m)) or (max by (job, topic, partition) (highwater_partition_dead_letters{partition!=""}) - min by (job, topic, partition) (min_over_time(highwater_partition_dead_letters{partition!=""}[30m])) and max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}) > max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m))) > 0 or (quantile_over_time(0.5, sum by (job, topic) (highwater_partition_high_watermark{topic=~".+[.]dead-letter", partition=""})[3m:30s]) - (quantile_over_time(0.9, sum by (job, topic) (highwater_partition_high_watermark{topic=~".+[.]dead-letter", partition=""})[30m:30s] offset 30m) or (0 * sum by (job, topic) (highwater_partition_high_watermark{topic=~".+[.]dead-letter", partition=""}) and on (job) highwater_ready offset 32m unless on (job) highwater_partition_leader{topic="other.dead-letter"} offset 32m)) > 0 and sum by (job, topic) (highwater_partition_dead_letters{partition=""}) > 0 unless on (job) highwater_partition_leader{topic="__metadata", partition="0"} offset 34m)
+        expr: sum by (job, topic) ((max by (job, topic, partition) (highwater_partition_dead_letters{partition!=""}) unless max by (job, topic, partition) (highwater_partition_high_watermark{partition!=""} offset 30m)) or (max by (job, topic, partition) (highwater_partition_dead_letters{partition!=""}) - min by (job, topic, partition) (min_over_time(highwater_partition_dead_letters{partition!=""}[30m])) and max by (job, topic, partition) (highwater_partition_high_watermark{partition!=""}) > max by (job, topic, partition) (highwater_partition_high_watermark{partition!=""} offset 30m))) > 0 or (quantile_over_time(0.5, sum by (job, topic) (highwater_partition_high_watermark{topic=~".+[.]dead-letter", partition=""})[3m:30s]) - (quantile_over_time(0.9, sum by (job, topic) (highwater_partition_high_watermark{topic=~".+[.]dead-letter", partition=""})[30m:30s] offset 30m) or (0 * sum by (job, topic) (highwater_partition_high_watermark{topic=~".+[.]dead-letter", partition=""}) and on (job) highwater_ready offset 32m unless on (job) highwater_partition_leader{topic="other.dead-letter"} offset 32m)) > 0 and sum by (job, topic) (highwater_partition_dead_letters{partition=""}) > 0 unless on (job) highwater_partition_leader{topic="__metadata", partition="0"} offset 34m)
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} event(s) were dead-lettered to {{ $labels.topic }} in the last 30 minutes"

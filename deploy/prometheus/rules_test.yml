@@ -463,6 +463,29 @@ tests:
               summary: "retention deleted 3 unfinished event(s) of queue charges in the last 30 minutes"
               action: "add workers, raise the topic's retention, or set the queue's retention to hold"
 
+  - name: a stalled queue and one that holds expired events fire
+    interval: 1m
+    input_series:
+      - {series: 'highwater_queue_partitions{job="highwater",instance="n1",queue="charges",state="stalled"}', values: '1x10'}
+      - {series: 'highwater_queue_partitions{job="highwater",instance="n1",queue="mail",state="flowing"}', values: '1x10'}
+      - {series: 'highwater_queue_held_bytes{job="highwater",instance="n1",queue="charges"}', values: '0x10'}
+      - {series: 'highwater_queue_held_bytes{job="highwater",instance="n1",queue="mail"}', values: '2048x10'}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: HighwaterQueueStalled
+        exp_alerts:
+          - exp_labels: {job: highwater, queue: charges, severity: warning}
+            exp_annotations:
+              summary: "queue charges has ready events, and makes no progress"
+              action: "broker-cli queue describe NAME shows what they wait for"
+      - eval_time: 6m
+        alertname: HighwaterQueueHoldsEvents
+        exp_alerts:
+          - exp_labels: {job: highwater, queue: mail, severity: warning}
+            exp_annotations:
+              summary: "queue mail keeps 2kiB from its topic's retention or compaction"
+              action: "let its workers finish the events, or give them up: delete the queue, or set its retention to topic"
+
   - name: new dead letters fire, including a topic's first; old ones and markers do not
     interval: 1m
     input_series:

@@ -16,7 +16,7 @@ pub mod cluster;
 pub mod env;
 pub mod error;
 pub mod findings;
-pub mod fingerprint;
+
 mod ids;
 pub mod internal_topics;
 mod locks;

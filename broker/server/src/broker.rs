@@ -330,6 +330,11 @@ impl Broker {
         self.tasks.spawn(Arc::clone(service).run_trace_exporter(closing.clone()));
         let warnings = Arc::clone(service.cluster()).warn_about_listeners(ready.subscribe());
         self.tasks.spawn(run_until_closed(closing.clone(), warnings));
+        let interval = Duration::from_millis(service.config.topics.retention_check_ms);
+        let letters = Arc::clone(service.dead_letters()).release_closed_letters(interval);
+        self.tasks.spawn(run_until_closed(closing.clone(), letters));
+        let groups = Arc::clone(service.groups()).watch_group_limit(interval);
+        self.tasks.spawn(run_until_closed(closing.clone(), groups));
         let mirrors = Arc::clone(service.mirrors()).run_drivers();
         self.tasks.spawn(run_until_closed(closing.clone(), mirrors));
         let meter = Arc::clone(service.monitoring()).run_meter(ready.subscribe());

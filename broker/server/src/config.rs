@@ -200,7 +200,7 @@ pub struct GroupsSection {
     /// The replication factor of the offsets topic, capped at the number of nodes.
     pub offsets_replication_factor: u32,
     /// How long committed offsets are kept after the last member has left, in milliseconds.
-    pub offsets_retention_ms: u64,
+    pub offsets_retention_ms: Option<u64>,
     /// The default time that a member stays in its group without a heartbeat, in milliseconds.
     pub session_timeout_ms: u32,
     /// The default time that a member may hold partitions without progress, in milliseconds.

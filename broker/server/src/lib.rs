@@ -16,8 +16,8 @@ mod traces;
 mod web;
 
 use highwater_broker_core::{
-    access, backoff, budget, cluster, env, error, findings, fingerprint, internal_topics,
-    log_throttle, metrics, open_files, replica, time,
+    access, backoff, budget, cluster, env, error, findings, internal_topics, log_throttle, metrics,
+    open_files, replica, time,
 };
 use highwater_broker_features::{
     groups, mirrors, queues, schedules, schemas, tiering, transactions,

@@ -1,5 +1,6 @@
 //! Conditional publishing with the Rust client on one broker, and how Kafka consumers see it.
 
+use futures::StreamExt;
 use futures::future::join_all;
 use highwater_client::{Ack, Acks, Client, NewTopic, Producer, Record, SendError, reason};
 use highwater_proto::partitioner::partition_for_key;
@@ -146,10 +147,26 @@ async fn idempotency_key_deduplicates_across_producers() {
         second.idempotency_key("payment-1").expected_offset(0).send_together(["a", "b"]).await;
     let expected: Vec<_> = original.iter().map(|ack| Ack { duplicate: true, ..*ack }).collect();
     assert_eq!(repeated.unwrap(), expected);
-    let rebuilt = second.idempotency_key("payment-1").send_together(["a", "c"]).await;
-    assert_eq!(rebuilt.unwrap(), expected, "only HTTP compares contents");
+    let changed = second.idempotency_key("payment-1").send_together(["a", "c"]).await;
+    assert_eq!(rejection(changed), reason::ID_REUSED);
+    let rebuilt = second.idempotency_key("payment-1").first_wins().send_together(["a", "c"]).await;
+    assert_eq!(rebuilt.unwrap(), expected);
     assert_eq!(rejection(second.idempotency_key("payment-1").send("a").await), reason::ID_REUSED);
     assert_eq!(stored(&broker).await, ["a", "b"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recent_key_outlasts_the_table_of_keys_and_a_restart() {
+    let (broker, producer, _) = setup(1).await;
+    let send =
+        async |key: usize| producer.idempotency_key(key.to_string()).send("a").await.unwrap();
+    let first = send(0).await;
+    futures::stream::iter(1..51_000)
+        .for_each_concurrent(1_000, async |key| _ = send(key).await)
+        .await;
+    assert_eq!(send(0).await, Ack { duplicate: true, ..first });
+    broker.restart().await;
+    assert_eq!(send(0).await, Ack { duplicate: true, ..first });
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -470,7 +470,8 @@ async fn coordinator_with_older_metadata_than_its_predecessor_waits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_of_an_empty_group_expire() {
-    let broker = TestBroker::start_with(|config| config.groups.offsets_retention_ms = 1_000).await;
+    let broker =
+        TestBroker::start_with(|config| config.groups.offsets_retention_ms = Some(1_000)).await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
     let mut a = clients.join("billing", "a", "orders").await;
@@ -497,7 +498,8 @@ async fn offsets_of_an_empty_group_expire() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_of_returned_dead_letters_do_not_expire() {
-    let broker = TestBroker::start_with(|config| config.groups.offsets_retention_ms = 1_000).await;
+    let broker =
+        TestBroker::start_with(|config| config.groups.offsets_retention_ms = Some(1_000)).await;
     let clients = broker.clients();
     let topic = "billing.dead-letter".to_owned();
     clients.create_topic(&topic, 1).await;

@@ -199,13 +199,15 @@ pub(crate) struct SettingArgs {
     /// The most delivered, unfinished events in each partition. Default: 10000.
     #[arg(long, value_name = "COUNT")]
     unacked_max: Option<String>,
-    /// What happens to a rejected or failed event: dead-letter (the default), keep or drop.
+    /// What happens to a rejected or failed event: dead-letter (the default), keep, drop, or
+    /// drop-rejected, which keeps a failed one.
     #[arg(long, value_name = "ACTION")]
     on_failure: Option<String>,
     /// The topic for dead letters. Default: NAME.dead-letter.
     #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
-    /// The effect on the topic's retention: topic (none, the default), hold or acknowledged.
+    /// The effect on the topic's retention: hold (the default) keeps unfinished events, topic lets
+    /// them expire, and acknowledged deletes finished ones.
     #[arg(long, value_name = "MODE")]
     retention: Option<String>,
     /// Which events of transactions are delivered: committed (the default) or uncommitted.

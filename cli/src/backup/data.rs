@@ -77,7 +77,6 @@ pub(crate) struct Scan {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     pub(crate) first_offset: Option<i64>,
-    pub(crate) oldest_timestamp_ms: Option<i64>,
 }
 
 /// What a new run needs to know about an intact file to reuse it.
@@ -112,8 +111,6 @@ async fn scan_batches(files: &Files, file: &DataFile, start: i64) -> Result<Scan
         scan.records += records_from(&batch, start);
         scan.bytes += batch.bytes().len() as u64;
         scan.first_offset.get_or_insert(batch.first_offset());
-        let timestamp_ms = Some(batch.max_timestamp_ms()).filter(|ms| *ms >= 0);
-        scan.oldest_timestamp_ms = scan.oldest_timestamp_ms.into_iter().chain(timestamp_ms).min();
     }
     Ok(Scan { digest: batches.digest, has_trailing_bytes: batches.has_trailing_bytes, ..scan })
 }

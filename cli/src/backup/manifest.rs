@@ -34,6 +34,9 @@ pub(crate) struct Run {
     /// Empty for a run converted from format 1.
     #[serde(default)]
     pub(crate) cluster_id: String,
+    /// The cluster's; 0 if `broker-cli` was older than 0.7.0.
+    #[serde(default)]
+    pub(crate) feature_level: u32,
     /// The `--topics` patterns, sorted; empty for all topics.
     #[serde(default)]
     pub(crate) selection: Vec<String>,
@@ -67,6 +70,7 @@ pub(crate) struct SavedSchemas {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct TopicCopy {
     pub(crate) id: String,
+    /// 0 if it follows the cluster's default.
     pub(crate) replication_factor: u32,
     /// The settings that differ from the defaults.
     pub(crate) config: BTreeMap<String, String>,
@@ -152,6 +156,8 @@ pub(crate) struct SavedQueue {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct SavedFilter {
     pub(crate) filter: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) discards: bool,
     /// Each is a partition, a first offset, and the offset after the last.
     pub(crate) ranges: Vec<(u32, i64, i64)>,
 }

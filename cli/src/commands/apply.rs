@@ -86,7 +86,7 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
         return Err(acl::unsupported().context(&format!("removing {}", step.what)));
     }
     let width = width(&steps);
-    confirm_losses(session, &steps)?;
+    confirm_losses(session, &steps).await?;
     if steps.is_empty() {
         notice("nothing to do");
     }
@@ -161,7 +161,7 @@ fn width(steps: &[Step]) -> usize {
 }
 
 /// Confirms all destructive steps with one prompt, before any step runs.
-fn confirm_losses(session: &Session, steps: &[Step]) -> Result<(), Failure> {
+async fn confirm_losses(session: &Session, steps: &[Step]) -> Result<(), Failure> {
     let (removals, others): (Vec<&Step>, Vec<&Step>) =
         steps.iter().partition(|step| step.change == Change::Remove);
     let deletions = others.iter().filter_map(|step| {
@@ -171,15 +171,17 @@ fn confirm_losses(session: &Session, steps: &[Step]) -> Result<(), Failure> {
         let place = if is_topic { format!(" in {}", step.what) } else { String::new() };
         Some(format!("{}{place}", loss.summary))
     });
-    let mut losses: Vec<String> = deletions.collect();
+    let growths = others.iter().filter(|step| {
+        matches!(step.action, Action::AlterTopic { partitions: 1.., .. })
+            && step.preview.as_ref().is_some_and(losses::is_destructive)
+    });
+    let growths = growths.map(|step| format!("moves keys to other partitions in {}", step.what));
+    let mut losses: Vec<String> = deletions.chain(growths).collect();
     let weakening =
         steps.iter().find(|step| matches!(step.action, Action::SetAuth { from, to } if to < from));
     losses.extend(weakening.map(|step| format!("weakens authorization ({})", step.how)));
-    if removals.is_empty() && weakening.is_none() {
-        return match losses.is_empty() {
-            true => Ok(()),
-            false => session.confirm_or_warn(&losses.join(", and ")),
-        };
+    if removals.is_empty() && losses.is_empty() {
+        return Ok(());
     }
     if !session.yes {
         let width = width(steps);
@@ -190,7 +192,24 @@ fn confirm_losses(session: &Session, steps: &[Step]) -> Result<(), Failure> {
     if !resources.is_empty() {
         losses.push(format!("applies the planned removals to {}", resources.join(", ")));
     }
-    session.confirm(&losses.join(", and "))
+    let changes = Vec::from_iter(steps.iter().filter_map(|step| destructive_change(&step.action)));
+    losses::confirm(session, &changes, &losses.join(", and ")).await
+}
+
+/// Returns what to preview for an action that can destroy events.
+fn destructive_change(action: &Action) -> Option<inspection::Change> {
+    Some(match action {
+        Action::DeleteTopic(name) => inspection::Change::DeleteTopic(name.clone()),
+        Action::DeleteQueue(name) => inspection::Change::DeleteQueue(name.clone()),
+        Action::AlterTopic { name, set, unset, partitions } => {
+            let (topic, set, unset) = (name.clone(), set.clone(), unset.clone());
+            inspection::Change::UpdateTopic { topic, set, unset, partitions: *partitions }
+        }
+        Action::AlterQueue { name, set, unset, waiting } => {
+            super::queue_update::destructive_part(name, set.clone(), unset, *waiting)
+        }
+        _ => return None,
+    })
 }
 
 /// Returns all steps in order, and what else the dry run must check. It removes the declarations
@@ -213,7 +232,7 @@ async fn plan(
         let current = existing.get(name.as_str());
         steps.extend(plan_topic(session, admin, manifest, name, current, &mut checks).await?);
         if let Some((current, factor)) = current.zip(entry.replication_factor)
-            && factor != current.replication_factor
+            && (factor != current.replication_factor || current.follows_default_replicas)
         {
             let context = format!(
                 "{}planning a change of the replication factor from {} to {factor} for topic '{name}'",

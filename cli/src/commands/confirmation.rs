@@ -52,16 +52,6 @@ impl Session {
         let summary = format!("without --dry-run, this {}", escape::line(effect));
         report(self, &json!({"summary": effect}), &summary)
     }
-
-    /// Asks on a terminal. Otherwise prints a warning and continues, because existing scripts make
-    /// these changes without `--yes`.
-    pub(super) fn confirm_or_warn(&self, loss: &str) -> Result<(), Failure> {
-        if self.will_ask() {
-            return self.confirm(loss);
-        }
-        notice(&format!("warning: this {loss}"));
-        Ok(())
-    }
 }
 
 fn is_interactive() -> bool {

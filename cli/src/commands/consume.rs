@@ -17,8 +17,9 @@ mod topics;
 
 use std::collections::HashSet;
 use std::io::{self, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use highwater_client::{Event, Isolation, Start, escape};
+use highwater_client::{Event, Isolation, Start, escape, reason};
 use serde::Serialize;
 
 use self::blocked::Watcher;
@@ -59,6 +60,8 @@ impl Style {
     }
 }
 
+static HAS_MISSED_EVENTS: AtomicBool = AtomicBool::new(false);
+
 pub(crate) async fn run(session: &Session, mut consume: Consume) -> Result<(), Failure> {
     let mut seen = HashSet::new();
     consume.topics.retain(|topic| seen.insert(topic.clone()));
@@ -82,8 +85,17 @@ pub(crate) async fn run(session: &Session, mut consume: Consume) -> Result<(), F
     };
     match watcher.watch_during(Box::pin(reading)).await {
         Err(failure) => Err(diagnose_outage(client, failure).await),
-        outcome => outcome,
+        Ok(()) if HAS_MISSED_EVENTS.load(Ordering::Relaxed) => Err(Failure::from_reason(
+            reason::EVENTS_MISSED,
+            "some events were deleted or lost before they were read".to_owned(),
+        )),
+        Ok(()) => Ok(()),
     }
+}
+
+/// Makes the command fail once it has printed the remaining events, because a script sees no warning.
+pub(super) fn note_missed_events() {
+    HAS_MISSED_EVENTS.store(true, Ordering::Relaxed);
 }
 
 /// Returns the position that `-o` or `--offset` gives, if it agrees with the other options.

@@ -51,7 +51,8 @@ async fn read(session: &Session, client: &Client) -> Result<Manifest, Failure> {
     for topic in session.with_timeout("listing topics", admin.list_topics(false)).await? {
         let entry = TopicEntry {
             partitions: Some(topic.partitions),
-            replication_factor: Some(topic.replication_factor),
+            replication_factor: (!topic.follows_default_replicas)
+                .then_some(topic.replication_factor),
             config: topic.config.into_iter().map(setting).collect(),
         };
         manifest.topics.insert(topic.name, entry);

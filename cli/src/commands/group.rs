@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use futures::future::{join, try_join};
 use futures::stream::{self, StreamExt};
+use highwater_client::GroupListing;
+use highwater_client::escape;
 use highwater_client::inspection::Change;
 use highwater_client::{Admin, GroupMember, Start, reason};
+
 use serde_json::json;
 
 use super::losses::{self, confirm_loss};
@@ -51,10 +54,13 @@ pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Fail
             output::show(session.format(), &complete_lag(session, &admin, &name).await?, lag)
         }
         Group::ResetOffsets(reset) => reset_offsets(session, reset).await,
-        Group::Delete { name, dry_run: true, .. } => {
+        Group::Delete { name: None, idle, dry_run, .. } => {
+            delete_idle(session, idle.unwrap_or(Duration::MAX), dry_run).await
+        }
+        Group::Delete { name: Some(name), dry_run: true, .. } => {
             losses::dry_run(session, Change::DeleteGroup(name)).await
         }
-        Group::Delete { name, wait, .. } => {
+        Group::Delete { name: Some(name), wait, .. } => {
             confirm_loss(session, Change::DeleteGroup(name.clone())).await?;
             let admin = session.connect().await?.admin();
             let context = format!("deleting group '{name}'");
@@ -64,6 +70,39 @@ pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Fail
             output::data(session.format(), &json!({"group": name, "deleted": true}))
         }
     }
+}
+
+/// Deletes the groups that have been idle for at least `idle`.
+async fn delete_idle(session: &Session, idle: Duration, is_dry_run: bool) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    let list = async || -> Result<Vec<String>, Failure> {
+        let groups = session.with_timeout("listing groups", admin.list_groups()).await?;
+        let is_idle =
+            |it: &GroupListing| it.members == 0 && !it.idle_for.is_zero() && it.idle_for >= idle;
+        // The others record which dead letters were redriven.
+        let idle = groups.into_iter().filter(|it| is_idle(it) && !it.group.ends_with(".returned"));
+        Ok(idle.map(|it| it.group).collect())
+    };
+    let confirmed = BTreeSet::from_iter(list().await?);
+    confirmed.iter().for_each(|name| notice(&format!("idle: {}", escape::line(name))));
+    let loss = format!(
+        "deletes {} with their committed offsets",
+        output::count(confirmed.len(), "idle group")
+    );
+    if is_dry_run {
+        return session.preview(&loss);
+    }
+    if !confirmed.is_empty() {
+        session.confirm(&loss)?;
+    }
+    // A group may have run while the question was open.
+    let mut names = list().await?;
+    names.retain(|name| confirmed.contains(name));
+    for name in &names {
+        session.with_timeout(&format!("deleting group '{name}'"), admin.delete_group(name)).await?;
+    }
+    notice(&format!("deleted {}", output::count(names.len(), "group")));
+    output::data(session.format(), &json!({"deleted": names}))
 }
 
 /// Returns the lag of every partition of a group, waiting up to the timeout for missing leaders.
@@ -152,7 +191,7 @@ async fn check_target(
             Err(failure) => losses::unchecked(&change, &failure),
         };
         match reset.execute {
-            true => losses::confirm_or_warn_of(session, &preview)?,
+            true => losses::confirm_if_destructive(session, Some(change), &preview).await?,
             false => losses::warn(&preview),
         }
     }

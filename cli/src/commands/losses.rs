@@ -1,8 +1,10 @@
-//! Shows the broker's preview of what a command destroys. A failed preview is only reported,
-//! because deleting must remain possible during an outage, and without permission to read.
+//! Shows the broker's preview of what a command destroys. A failed preview counts as a loss, which
+//! the user can confirm, because deleting must remain possible during an outage, and without permission to read.
 
 use std::time::Duration;
 
+use futures::future::join_all;
+use highwater_client::inspection::Consent;
 use highwater_client::inspection::{Change, LossPreview};
 use highwater_client::queue::NewQueue;
 use highwater_client::{Admin, AdminError, escape, reason};
@@ -35,7 +37,33 @@ pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<()
         Err(failure) => unchecked(&change, &failure),
     };
     warn(&preview);
-    session.confirm(&preview.summary)
+    confirm(session, &[change], &preview.summary).await
+}
+
+/// Asks for confirmation of the `loss` that `changes` cause, unless `--yes` was given. A question can
+/// stay open for long, so it asks again about each change that the answer no longer covers.
+pub(super) async fn confirm(
+    session: &Session,
+    changes: &[Change],
+    loss: &str,
+) -> Result<(), Failure> {
+    if !session.will_ask() {
+        return session.confirm(loss);
+    }
+    let admin = session.connect().await?.admin();
+    let previews = async || join_all(changes.iter().map(|it| preview(&admin, it.clone()))).await;
+    let mut consents = Vec::from_iter(previews().await.iter().map(Consent::to));
+    session.confirm(loss)?;
+    loop {
+        let mut current = consents.iter_mut().zip(previews().await);
+        let Some((consent, now)) = current.find(|(consent, now)| !consent.covers(now)) else {
+            return Ok(());
+        };
+        notice("the loss has changed while the question was open");
+        warn(&now);
+        session.confirm(&now.summary)?;
+        *consent = Consent::to(&now);
+    }
 }
 
 /// Returns the broker's preview, or else an incomplete one that explains why there is none.
@@ -63,14 +91,17 @@ pub(super) fn is_destructive(preview: &LossPreview) -> bool {
     preview.events != Some(0) || !preview.losses.is_empty()
 }
 
-/// Prints a destructive preview, and asks for confirmation on a terminal. Otherwise it only warns,
-/// because existing scripts make these changes without `--yes`.
-pub(super) fn confirm_or_warn_of(session: &Session, preview: &LossPreview) -> Result<(), Failure> {
+/// Prints a destructive preview, and asks for confirmation unless `--yes` was given.
+pub(super) async fn confirm_if_destructive(
+    session: &Session,
+    change: Option<Change>,
+    preview: &LossPreview,
+) -> Result<(), Failure> {
     if !is_destructive(preview) {
         return Ok(());
     }
     warn(preview);
-    session.confirm_or_warn(&escape::line(&preview.summary))
+    confirm(session, change.as_slice(), &preview.summary).await
 }
 
 pub(super) async fn request(admin: &Admin, change: &Change) -> Result<LossPreview, Failure> {

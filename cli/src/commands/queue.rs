@@ -52,7 +52,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
                     losses::preview_queue_creation(&session.connect().await?.admin(), new.clone())
                         .await
             {
-                losses::confirm_or_warn_of(session, &preview)?;
+                losses::confirm_if_destructive(session, None, &preview).await?;
             }
             let create = async |admin: Admin| admin.create_queue(new.clone()).await;
             let queue = session.change_with_retry(&format!("creating '{name}'"), create).await?;
@@ -209,7 +209,7 @@ async fn alter(
         }
         return session.preview(&effects.join(", and "));
     }
-    update.confirm(session)?;
+    update.confirm(session).await?;
     let queue = session.with_timeout(&format!("changing '{name}'"), update.apply(&admin)).await?;
     report(session, &QueueView::from(queue), &format!("changed queue {name}"))
 }

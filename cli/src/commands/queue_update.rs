@@ -3,6 +3,7 @@
 //! A new filter keeps the waiting messages unless `--discard-waiting` is given. If the cluster
 //! cannot keep them, the preview fails, so that nothing is changed.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
 use highwater_client::feature_level;
@@ -63,6 +64,19 @@ pub(crate) struct QueueUpdate {
 
 fn is_destructive(key: &str) -> bool {
     DESTRUCTIVE_QUEUE_KEYS.contains(&key)
+}
+
+/// Returns an update without its filter if that keeps the waiting events.
+pub(super) fn destructive_part(
+    queue: &str,
+    mut set: BTreeMap<String, String>,
+    unset: &[String],
+    waiting: Option<WaitingMessages>,
+) -> Change {
+    if waiting == Some(WaitingMessages::Keep) {
+        set.remove(FILTER);
+    }
+    Change::UpdateQueue { queue: queue.to_owned(), set, unset: unset.to_vec() }
 }
 
 impl QueueUpdate {
@@ -176,6 +190,7 @@ impl QueueUpdate {
             self.unmatched = Unmatched { count, is_partial: false };
         }
         if discards_waiting || self.unmatched.is_none() {
+            self.waiting = Some(WaitingMessages::Discard);
             return Ok(());
         }
         let message = format!(
@@ -240,12 +255,20 @@ impl QueueUpdate {
         self.losses()
     }
 
-    /// Reports the change. If it destroys anything, asks on a terminal, and otherwise warns.
-    pub(crate) fn confirm(&self, session: &Session) -> Result<(), Failure> {
+    /// Reports the change. If it destroys anything, asks for confirmation.
+    pub(crate) async fn confirm(&self, session: &Session) -> Result<(), Failure> {
         let to_confirm = self.report();
         match to_confirm.is_empty() {
             true => Ok(()),
-            false => session.confirm_or_warn(&to_confirm.join(", and ")),
+            false => {
+                let change = destructive_part(
+                    &self.name,
+                    self.set.iter().cloned().collect(),
+                    &self.unset,
+                    self.waiting,
+                );
+                losses::confirm(session, &[change], &to_confirm.join(", and ")).await
+            }
         }
     }
 

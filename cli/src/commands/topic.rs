@@ -64,6 +64,9 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
                 let partitions = partitions.unwrap_or(0);
                 return preview_change(session, &admin, &name, &config, &unset, partitions).await;
             }
+            if let Some(partitions) = partitions {
+                confirm_growth(session, &admin, &name, partitions).await?;
+            }
             let mut topic = None;
             if !config.is_empty() || !unset.is_empty() {
                 confirm_change(session, &admin, &name, &config, &unset).await?;
@@ -71,7 +74,6 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
                 topic = Some(session.with_timeout(&context, changed).await?);
             }
             if let Some(partitions) = partitions {
-                losses::warn_before_update(&admin, &name, &[], &[], partitions).await;
                 let added = session.change_with_retry(&context, async |admin: Admin| {
                     admin.add_partitions(&name, partitions).await
                 });
@@ -149,7 +151,7 @@ async fn preview_change(
     session.preview(&format!("changes topic '{name}'{loss}"))
 }
 
-/// Prompts or warns before a configuration change that deletes records.
+/// Asks for confirmation before a configuration change that deletes records.
 async fn confirm_change(
     session: &Session,
     admin: &Admin,
@@ -172,10 +174,31 @@ async fn confirm_change(
     match Loss::for_change(deletion.as_ref(), keys()).filter(|loss| loss.is_destructive) {
         Some(loss) => {
             losses::warn_before_update(admin, name, set, unset, 0).await;
-            session.confirm_or_warn(&format!("{} in topic {name}", loss.summary))
+            let (topic, set, unset) =
+                (name.to_owned(), set.iter().cloned().collect(), unset.to_vec());
+            let change = Change::UpdateTopic { topic, set, unset, partitions: 0 };
+            losses::confirm(session, &[change], &format!("{} in topic {name}", loss.summary)).await
         }
         None => Ok(()),
     }
+}
+
+/// Asks for confirmation before new partitions move the keys of an ordered queue or a compacted topic.
+async fn confirm_growth(
+    session: &Session,
+    admin: &Admin,
+    name: &str,
+    partitions: u32,
+) -> Result<(), Failure> {
+    let (topic, set, unset) = (name.to_owned(), Default::default(), Vec::new());
+    let change = Change::UpdateTopic { topic, set, unset, partitions };
+    let preview = match losses::request(admin, &change).await {
+        Ok(preview) => preview,
+        // The change itself reports it.
+        Err(failure) if losses::is_callers_mistake(&failure) => return Ok(()),
+        Err(failure) => losses::unchecked(&change, &failure),
+    };
+    losses::confirm_if_destructive(session, Some(change), &preview).await
 }
 
 /// Fails unless a topic with `count` partitions has all the `selected` ones.

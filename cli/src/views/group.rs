@@ -66,7 +66,7 @@ impl GroupListView {
 
 impl From<GroupListing> for GroupListView {
     fn from(listing: GroupListing) -> Self {
-        let GroupListing { group, state, members, coordinator } = listing;
+        let GroupListing { group, state, members, coordinator, .. } = listing;
         Self {
             group,
             state: state.to_string(),
@@ -304,6 +304,7 @@ mod tests {
     #[test]
     fn group_views_have_stable_json_keys() {
         let listing = GroupListing {
+            idle_for: std::time::Duration::ZERO,
             group: "billing".into(),
             state: GroupState::Empty,
             members: 0,

@@ -85,6 +85,7 @@ fn topic_describe_prints_partitions_and_configuration() {
 #[test]
 fn topic_list_options_and_trim_have_stable_json_keys() {
     let topic = TopicListing {
+        follows_default_replicas: false,
         name: "orders".to_owned(),
         id: "7a6c".to_owned(),
         partitions: 6,

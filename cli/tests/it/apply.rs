@@ -130,7 +130,7 @@ fn new_filter_keeps_waiting_messages_unless_they_are_discarded() {
     assert_eq!(waiting().matches("\"offset\"").count(), 2);
 
     assert_eq!(step(&["--plan", "--discard-waiting"], "crop")["records_deleted"], 2);
-    step(&["--discard-waiting"], "crop");
+    step(&["--discard-waiting", "--yes"], "crop");
     assert_eq!(waiting().matches("\"offset\"").count(), 0);
 }
 
@@ -146,7 +146,7 @@ fn plan_shows_side_effects_and_a_new_event_beside_a_new_rule() {
     insta::assert_snapshot!(stdout(&apply(&cluster, &[], &file("1d", "every: 1h, value: a"))), @r#"
     + topic chores   1 partition, 1 replica, retention.ms: 86400000 (1d)
     + queue work     topic chores
-      + topic work.dead-letter  max.message.bytes: 1064960 (1.0 MiB), partitions: 1, replicas: 1
+      + topic work.dead-letter  max.message.bytes: 20971520 (20.0 MiB), partitions: 1, replicas: 1
     + schedule tidy  topic chores, every 1h, value: "a"
     "#);
     let changed = file("30d", "every: 2h, catch-up: 5m, value: b");

@@ -37,17 +37,19 @@ fn described(cluster: &Cluster) -> Value {
 }
 
 #[test]
-fn shorter_retention_reports_deleted_records_and_only_warns_a_script() {
+fn shorter_retention_reports_deleted_records_and_needs_consent() {
     let cluster = Cluster::start();
     orders(&cluster, &["-p", "3", "-c", "retention.ms=30d"], &keyed_lines(1_000, "placed"));
     assert_eq!(planned_step(&cluster, "retention.ms: 90d").get("records_deleted"), None);
     assert_eq!(planned_step(&cluster, "retention.ms: null")["records_deleted"], 0);
     assert_eq!(planned_step(&cluster, "retention.ms: 30s")["records_deleted"], 1_000);
 
-    let applied = cluster.cli(&["apply", &manifest(&cluster, "retention.ms: 30")]);
+    let file = manifest(&cluster, "retention.ms: 30");
+    assert_eq!(cluster.cli(&["apply", &file]).status.code(), Some(2));
+    let applied = cluster.cli(&["apply", &file, "--yes"]);
     assert!(applied.status.success(), "{}", stderr(&applied));
     assert!(stdout(&applied).contains("deletes 1000 of 1000 records"), "{}", stdout(&applied));
-    for warning in ["warning: this deletes 1000 of 1000 records", "write 30d"] {
+    for warning in ["this deletes 1000 of 1000 records", "write 30d"] {
         assert!(stderr(&applied).contains(warning), "{}", stderr(&applied));
     }
     assert_eq!(described(&cluster)["config"]["retention.ms"], "30");
@@ -59,7 +61,7 @@ fn count_for_a_size_limit_matches_the_actual_deletion() {
     orders(&cluster, &["-c", "segment.bytes=1MiB"], &keyed_lines(600, &"x".repeat(10_000)));
     let planned = planned_step(&cluster, "retention.bytes: 2MiB")["records_deleted"].take();
     assert!((1..600).contains(&planned.as_u64().unwrap()), "{planned}");
-    let altered = cluster.cli(&["topic", "alter", "orders", "-c", "retention.bytes=2MiB"]);
+    let altered = cluster.cli(&["topic", "alter", "orders", "-c", "retention.bytes=2MiB", "--yes"]);
     assert!(
         stderr(&altered).contains(&format!("deletes {planned} of 600")),
         "{}",
@@ -75,7 +77,7 @@ fn count_for_a_tiny_size_limit_includes_the_active_segment() {
     let cluster = Cluster::start();
     orders(&cluster, &[], &keyed_lines(10, "placed"));
     assert_eq!(planned_step(&cluster, "retention.bytes: 30")["records_deleted"], 10);
-    cluster.run_ok(&["topic", "alter", "orders", "-c", "retention.bytes=30"]);
+    cluster.run_ok(&["topic", "alter", "orders", "-c", "retention.bytes=30", "--yes"]);
     let step = planned_step(&cluster, "retention.bytes: 30, segment.ms: 1s");
     assert_eq!(step["records_deleted"], 10);
 }
@@ -99,9 +101,8 @@ fn turning_compaction_on_is_reported_as_destructive() {
     let step = planned_step(&cluster, "cleanup.policy: compact");
     assert!(step["how"].as_str().unwrap().ends_with("the last record of each key"), "{step}");
     assert_eq!(step.get("records_deleted"), Some(&Value::Null), "{step}");
-    // Records with old timestamps would expire once they are compacted.
     let step = planned_step(&cluster, "cleanup.policy: [compact, delete]");
-    assert!(step["how"].as_str().unwrap().contains("an unknown number of records"), "{step}");
+    assert!(!step["how"].as_str().unwrap().contains("unknown"), "{step}");
 }
 
 /// Runs a command on a pseudo-terminal, with util-linux's `script`, and types the reply.

@@ -54,13 +54,18 @@ fn new_filter_keeps_waiting_messages_through_further_changes_and_a_restore() {
 }
 
 #[test]
-fn discarding_takes_a_flag_and_shows_the_count() {
+fn discarded_events_return_only_after_a_seek() {
     let cluster = start(&[], "a:1\nb:2\nc:3\n");
     run(&cluster, "queue alter jobs --discard-waiting --lock 5s", 2);
     run(&cluster, "queue alter jobs --filter key=a", 0);
     let discard = "queue alter jobs --filter key=a --discard-waiting";
-    assert_reports(&cluster, discard, "discards 2 waiting events");
-    assert_eq!(drain(&cluster), ["1"]);
+    run(&cluster, discard, 2);
+    assert_reports(&cluster, &format!("{discard} -y"), "discards 2 waiting events");
+    run(&cluster, "queue alter jobs --unset filter", 0);
+    publish(&cluster, "b:4\n");
+    assert_eq!(drain(&cluster), ["1", "4"]);
+    run(&cluster, "queue seek jobs --to start -y", 0);
+    assert_eq!(drain(&cluster), ["1", "2", "3", "4"]);
 }
 
 #[test]
@@ -75,12 +80,12 @@ fn cluster_that_cannot_keep_messages_changes_nothing() {
         assert!(rejected.contains(part), "{rejected}");
     }
     run(&cluster, "queue alter jobs --filter key!=c", 0);
-    assert_reports(&cluster, "queue alter jobs --filter key=b --discard-waiting", "discards 1");
+    assert_reports(&cluster, "queue alter jobs --filter key=b --discard-waiting -y", "discards 1");
     assert_eq!(drain(&cluster), ["2"]);
 }
 
 #[test]
-fn other_losses_are_counted_and_scripts_continue() {
+fn other_losses_are_counted_and_need_consent() {
     let cluster = start(&[], "a:1\nb:2\nc:3\nd:4\ne:5\n");
     consume(&cluster, "jobs", &["-n", "2"]);
     consume(&cluster, "jobs", &["-n", "1", "--retry-after", "1h"]);
@@ -89,8 +94,23 @@ fn other_losses_are_counted_and_scripts_continue() {
         ("group reset-offsets billing --to end --execute", "skips 4 events"),
         ("queue alter jobs --on-failure drop", "drops 1 failing event "),
         ("queue create all --topic orders --from end --retention acknowledged", "deletes 2 events"),
-        ("queue seek jobs --to end -y", "skips 3 unfinished events"),
+        ("queue seek jobs --to end", "skips 3 unfinished events"),
     ] {
-        assert_reports(&cluster, command, text);
+        run(&cluster, command, 2);
+        assert_reports(&cluster, &format!("{command} -y"), text);
     }
+}
+
+#[test]
+fn adding_partitions_needs_consent_only_where_keys_must_stay() {
+    let cluster = start(&[], "a:1\n");
+    run(&cluster, "topic alter orders --partitions 2", 0);
+    run(&cluster, "queue create ordered --topic orders --order key", 0);
+    assert!(run(&cluster, "topic alter orders --partitions 3", 2).contains("out of order"));
+    run(&cluster, "topic alter orders --partitions 3 -y", 0);
+
+    run(&cluster, "topic create prices -c cleanup.policy=compact", 0);
+    run(&cluster, "topic alter prices --partitions 2", 0);
+    cluster.produce(&["produce", "prices", "--key", "a"], b"1\n");
+    assert!(run(&cluster, "topic alter prices --partitions 3", 2).contains("is compacted"));
 }

@@ -229,7 +229,7 @@ fn group_does_not_wait_for_events_that_were_deleted() {
     let (code, notices) = while_group_waits(|cluster| {
         cluster.run_ok(&["topic", "trim", "orders", "--to", "end", "--yes"]);
     });
-    assert!(code == Some(0) && notices.contains(DELETION_WARNING), "{code:?}: {notices}");
+    assert!(code == Some(1) && notices.contains(DELETION_WARNING), "{code:?}: {notices}");
 }
 
 #[test]

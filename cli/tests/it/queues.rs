@@ -200,15 +200,17 @@ async fn seek_to_the_end_warns_if_it_cannot_look_for_open_transactions() {
 
 #[test]
 fn describe_explains_a_stall() {
-    let cluster = start(&["--order", "key", "--lock", "1h"], "a:1\na:2\n");
+    let cluster = start(&["--order", "key"], "a:1\na:2\n");
+    consume(&cluster, "jobs", &["-n", "1", "--retry-after", "1h"]);
     cluster.runtime.block_on(async {
-        let mut queues = QueueServiceClient::connect(format!("http://{}", cluster.server)).await;
+        let address = format!("http://{}", cluster.server);
+        let mut queues = QueueServiceClient::connect(address).await.unwrap();
         let request = QueueServiceReceiveRequest {
             queue: "jobs".to_owned(),
             wait_ms_max: 60_000,
             ..Default::default()
         };
-        queues.as_mut().unwrap().receive(request).await.unwrap();
+        tokio::spawn(async move { while queues.receive(request.clone()).await.is_ok() {} });
         // A shorter wait is no stall, and each check starts a process.
         tokio::time::sleep(Duration::from_secs(35)).await;
     });

@@ -53,7 +53,7 @@ fn remote_events_are_shown_and_counted_before_they_are_deleted() {
 
     let (off, consent) = ("-cremote.storage.enable=false", "-cremote.log.delete.on.disable=true");
     assert_eq!(cluster.cli(&["topic", "alter", "orders", off]).status.code(), Some(2));
-    let disabled = cluster.cli(&["topic", "alter", "orders", off, consent]);
+    let disabled = cluster.cli(&["topic", "alter", "orders", off, consent, "--yes"]);
     assert!(
         disabled.status.success() && stderr(&disabled).contains("deletes 2 of 4 records"),
         "{disabled:?}"

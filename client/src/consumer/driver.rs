@@ -29,6 +29,7 @@ use crate::consumer::queue::{ByteBudget, Chunk, Command, Item, ReadState, ReadSt
 use crate::consumer::stream::{Stream, StreamEvent};
 use crate::error::{ConsumeError, Refusal, reason};
 use crate::lost_events;
+use crate::lost_events::LostEvents;
 use crate::metadata::{Leader, TopicView};
 use crate::refresher::{Refresher, earliest};
 use crate::types::Start;
@@ -535,7 +536,7 @@ impl Driver {
                     return;
                 }
                 let (config, partition) = (&self.client.shared.config, number);
-                lost_events::report(
+                let unreported = lost_events::report(
                     config.on_lost_events,
                     &self.settings.topic,
                     partition,
@@ -545,6 +546,16 @@ impl Driver {
                 let chunk = Chunk { partition, generation, from, next_offset, batches, buffered };
                 // The application may have dropped the subscription.
                 _ = self.items.send(Item::Chunk(chunk));
+                // After the chunk, so that a reader that stops at the error commits past the gap.
+                for LostEvents { topic, partition, offsets } in unreported {
+                    let error = ConsumeError::Missed { topic, partition, offsets };
+                    _ = self.items.send(Item::Error {
+                        partition,
+                        generation,
+                        is_final: false,
+                        error,
+                    });
+                }
             }
             Err(gap) => {
                 tracing::warn!(

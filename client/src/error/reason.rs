@@ -48,6 +48,8 @@ pub const BEYOND_HORIZON: &str = "BEYOND_HORIZON";
 pub const OFFSET_OUT_OF_RANGE: &str = "OFFSET_OUT_OF_RANGE";
 /// A recovery truncated the log before the reader's position.
 pub const LOG_TRUNCATED: &str = "LOG_TRUNCATED";
+/// Events were deleted or lost before the reader got them.
+pub const EVENTS_MISSED: &str = "EVENTS_MISSED";
 /// The node does not coordinate the consumer group.
 pub const NOT_COORDINATOR: &str = "NOT_COORDINATOR";
 /// No consumer group has this name.

@@ -19,7 +19,6 @@ use crate::consumer::Subscription;
 use crate::env::NEVER;
 use crate::error::{ConsumeError, Refusal, reason};
 use crate::tasks::Task;
-use crate::types::Start;
 
 /// The most topics that the brokers allow one member.
 const MEMBER_TOPICS_MAX: usize = 32;
@@ -70,7 +69,7 @@ impl GroupConsumerBuilder {
             session_timeout: self.session_timeout,
             progress_timeout: self.progress_timeout,
             commit_interval: self.commit_interval,
-            reports_gaps: self.on_deleted_events.is_some(),
+
             topic_id: self.topic_id.clone(),
         };
         let (session_commands, commands) = mpsc::unbounded_channel();
@@ -83,7 +82,7 @@ impl GroupConsumerBuilder {
             let membership =
                 Membership::new(topic, start, unacked_max, commands, read_states, budget);
             let membership =
-                Arc::new(membership.in_session(role, first_offsets, Arc::clone(&changed)));
+                Arc::new(membership.in_session(role, Some(first_offsets), Arc::clone(&changed)));
             if self.progress_timeout >= NEVER {
                 membership.extend(NEVER);
             }
@@ -110,19 +109,10 @@ impl GroupConsumerBuilder {
         let deadline = client.shared.env.now() + client.shared.config.request_timeout;
         let failed = |refusal| ConsumeError::CannotSubscribe { topic: topics[0].clone(), refusal };
         wait_until_joined(outcomes, deadline).await.map_err(failed)?;
-        if self.commits_start() {
-            commit_first_offsets(client, &streams[0].session_commands, deadline)
-                .await
-                .map_err(failed)?;
-        }
+        commit_first_offsets(client, &streams[0].session_commands, deadline)
+            .await
+            .map_err(failed)?;
         Ok(streams)
-    }
-
-    /// Returns whether the member commits its start position when it joins. It must if the position
-    /// moves with new events, or to notice a deletion in a partition that the group has not read.
-    fn commits_start(&self) -> bool {
-        matches!(self.consumer.settings.start, Start::Latest | Start::Timestamp(_))
-            || self.on_deleted_events.is_some()
     }
 
     /// Waits for the topics, and starts a subscription without partitions for each.
@@ -130,29 +120,22 @@ impl GroupConsumerBuilder {
         &self,
         topics: &[String],
         group: &str,
-    ) -> Result<Vec<(Subscription, Option<FirstOffsets>)>, ConsumeError> {
+    ) -> Result<Vec<(Subscription, FirstOffsets)>, ConsumeError> {
         self.consumer.check_filter().await?;
-        let mut committed = None;
-        if self.commits_start() {
-            let fetched = self.consumer.client.admin().committed_offsets(group).await;
-            committed = Some(fetched.map_err(|error| {
-                let local = || Refusal::local(error.reason(), error.code(), error.to_string());
-                let refusal = error.refusal().cloned().unwrap_or_else(local);
-                ConsumeError::CannotSubscribe { topic: topics[0].clone(), refusal }
-            })?);
-        }
+        // A member commits its start when it joins: the end moves with new events, and a deletion in a
+        // partition without a committed offset would go unnoticed.
+        let fetched = self.consumer.client.admin().committed_offsets(group).await;
+        let committed = fetched.map_err(|error| {
+            let local = || Refusal::local(error.reason(), error.code(), error.to_string());
+            let refusal = error.refusal().cloned().unwrap_or_else(local);
+            ConsumeError::CannotSubscribe { topic: topics[0].clone(), refusal }
+        })?;
         let mut subscribing = Vec::new();
         for topic in topics {
             let (mut consumer, committed) = (self.consumer.clone(), &committed);
             consumer.settings.topic.clone_from(topic);
             subscribing.push(async move {
-                let (view, first_offsets) = match committed {
-                    Some(stored) => {
-                        let (view, offsets) = FirstOffsets::resolve(&consumer, stored).await?;
-                        (view, Some(offsets))
-                    }
-                    None => (consumer.find_topic().await?, None),
-                };
+                let (view, first_offsets) = FirstOffsets::resolve(&consumer, committed).await?;
                 Ok((consumer.subscribe_without_partitions(&view), first_offsets))
             });
         }

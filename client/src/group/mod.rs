@@ -174,9 +174,8 @@ impl GroupConsumerBuilder {
     /// group read them. Its arguments are the topic, the partition and the offset at which the group
     /// resumes. It must not block.
     ///
-    /// Such a member commits its start position when it joins, so that it also notices deletions in
-    /// partitions that the group has not read yet. Without a function, the coordinator skips what
-    /// was deleted before it assigns a partition, and only its own log and metrics show that.
+    /// Without a function, the stream returns [`ConsumeError::Missed`] instead, and a worker stops
+    /// with that error.
     pub fn on_deleted_events(mut self, report: fn(&str, u32, i64)) -> Self {
         self.on_deleted_events = Some(report);
         self
@@ -319,20 +318,26 @@ impl GroupEvents {
         Some(event)
     }
 
-    /// Resumes a partition whose position is not in its log.
-    fn resume_at_log_start(&self, topic: &str, partition: u32, refusal: &Refusal) {
-        tracing::warn!(
-            partition,
-            %refusal,
-            "the group's next offset has been deleted; resuming at the earliest retained event"
-        );
+    /// Resumes a partition whose position is not in its log. Returns the error to report, if events
+    /// were skipped and no function is told.
+    fn resume_at_log_start(
+        &self,
+        topic: &str,
+        partition: u32,
+        refusal: &Refusal,
+    ) -> Option<ConsumeError> {
+        tracing::warn!(partition, %refusal, "the group's next offset has been deleted; resuming at the earliest retained event");
         let log_start = refusal.metadata.get("log_start_offset").and_then(|it| it.parse().ok());
-        if let (Some(report), Some(log_start)) = (self.on_deleted_events, log_start)
-            && self.events.position(partition).is_some_and(|position| position < log_start)
-        {
-            report(topic, partition, log_start);
-        }
+        let position = self.events.position(partition);
         self.membership.restart_at_log_start(partition, log_start);
+        let offsets = Some(position?..log_start?).filter(|offsets| !offsets.is_empty())?;
+        match self.on_deleted_events {
+            Some(report) => report(topic, partition, offsets.end),
+            None => {
+                return Some(ConsumeError::Missed { topic: topic.to_owned(), partition, offsets });
+            }
+        }
+        None
     }
 
     /// Polls for the next item that may be delivered. `poll` takes an item from the subscription
@@ -360,8 +365,10 @@ impl GroupEvents {
                     if let ConsumeError::PartitionEnded { topic, partition, refusal } = &error
                         && refusal.reason() == reason::OFFSET_OUT_OF_RANGE
                     {
-                        self.resume_at_log_start(topic, *partition, refusal);
-                        continue;
+                        match self.resume_at_log_start(topic, *partition, refusal) {
+                            Some(missed) => return Poll::Ready(Some(Err(missed))),
+                            None => continue,
+                        }
                     }
                     if let ConsumeError::Truncated { partition, truncated_to, .. } = error {
                         self.membership.rewind(partition, truncated_to);

@@ -52,8 +52,6 @@ pub(super) struct GroupSettings {
     pub(super) session_timeout: Duration,
     pub(super) progress_timeout: Duration,
     pub(super) commit_interval: Duration,
-    /// Whether the coordinator must leave it to this member to skip deleted events.
-    pub(super) reports_gaps: bool,
     /// If set, the member leaves rather than read a topic with another id.
     pub(super) topic_id: Option<String>,
 }
@@ -395,9 +393,7 @@ impl Session {
         _ = requests.send(v1::JoinRequest { message: Some(Request::Init(init)) });
         let sent_at = self.client.shared.env.now();
         let mut request = tonic::Request::new(UnboundedReceiverStream::new(outbound));
-        if self.settings.reports_gaps {
-            request.metadata_mut().insert(REPORTS_GAPS_KEY, MetadataValue::from_static("true"));
-        }
+        request.metadata_mut().insert(REPORTS_GAPS_KEY, MetadataValue::from_static("true"));
         let responses = service.join(request).await;
         let mut responses = responses.map_err(|status| Refusal::from_status(&status))?.into_inner();
         let first = responses.message().await.map_err(|status| Refusal::from_status(&status))?;

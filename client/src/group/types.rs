@@ -1,6 +1,7 @@
 //! The types that describe consumer groups, and their conversions from protobuf.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use highwater_wire::{stall, v1};
 
@@ -53,6 +54,8 @@ pub struct GroupListing {
     pub members: u32,
     /// The coordinator's node id.
     pub coordinator: u64,
+    /// For how long the group has had no member and no commit.
+    pub idle_for: Duration,
 }
 
 impl From<v1::GroupListing> for GroupListing {
@@ -62,6 +65,7 @@ impl From<v1::GroupListing> for GroupListing {
             group: listing.group,
             members: listing.members,
             coordinator: listing.coordinator_node_id,
+            idle_for: Duration::from_millis(listing.idle_ms),
         }
     }
 }

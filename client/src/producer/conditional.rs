@@ -1,6 +1,7 @@
 //! The public interface of conditional publishing and atomic batches. `conditional_writer` sends
 //! them.
 
+use highwater_wire::fingerprint::Fingerprint;
 use highwater_wire::v1;
 
 use super::conditional_writer::ConditionalWriter;
@@ -10,6 +11,9 @@ use crate::error::SendError;
 use crate::event::Event;
 use crate::record::{Ack, Record};
 use crate::spans::PublishSpan;
+
+/// The headers of a typed event that differ between the attempts to publish it.
+const GENERATED_HEADERS: &[&str] = &[crate::event::ID, crate::event::TIME];
 
 /// A committed claim of a writer fence in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,23 +134,33 @@ impl ConditionalSend<'_> {
         self
     }
 
-    /// Writes the batch only if none of the partition's last 50,000 keyed batches, from any
-    /// process, had this key. Otherwise it returns the original offsets, with [`Ack::duplicate`]
+    /// Writes the batch only if none of the partition's last 50,000 keyed batches, and none of its
+    /// last two minutes, had this key. Otherwise it returns the original offsets, with [`Ack::duplicate`]
     /// set. The key has 1 to 255 bytes, and selects the partition if nothing else does.
+    ///
+    /// A repeat with other contents fails with `ID_REUSED`. The IDs, times and trace context that
+    /// the client generates do not count.
     pub fn idempotency_key(mut self, key: impl Into<String>) -> Self {
         self.conditions.idempotency_key = Some(key.into());
         self
     }
 
+    /// Treats a repeat of the idempotency key as a duplicate even if its contents differ. This
+    /// suits a handler whose output differs between runs.
+    pub fn first_wins(mut self) -> Self {
+        self.conditions.first_wins = true;
+        self
+    }
+
     /// Writes one event, and waits for its acknowledgement.
     pub async fn send(self, record: impl Into<Record>) -> Result<Ack, SendError> {
-        Ok(self.write(vec![record.into()]).await?[0])
+        Ok(self.write(vec![record.into()], &[]).await?[0])
     }
 
     /// Writes one typed event, and waits for its acknowledgement.
     pub async fn publish<E: Event>(self, event: &E) -> Result<Ack, SendError> {
         let record = self.producer.encode(event).await?;
-        self.send(record).await
+        Ok(self.write(vec![record], GENERATED_HEADERS).await?[0])
     }
 
     /// Writes events atomically, and waits for their acknowledgements.
@@ -155,7 +169,7 @@ impl ConditionalSend<'_> {
         records: impl IntoIterator<Item: Into<Record>>,
     ) -> Result<Vec<Ack>, SendError> {
         let records = records.into_iter().map(Into::into).collect();
-        self.write(records).await
+        self.write(records, &[]).await
     }
 
     /// Writes typed events atomically, and waits for their acknowledgements.
@@ -164,11 +178,15 @@ impl ConditionalSend<'_> {
         for event in events {
             records.push(self.producer.encode(event).await?);
         }
-        self.write(records).await
+        self.write(records, GENERATED_HEADERS).await
     }
 
-    /// Returns one acknowledgement for each record.
-    async fn write(self, mut records: Vec<Record>) -> Result<Vec<Ack>, SendError> {
+    /// Returns one acknowledgement for each record. The client has added the `generated` headers.
+    async fn write(
+        mut self,
+        mut records: Vec<Record>,
+        generated: &[&str],
+    ) -> Result<Vec<Ack>, SendError> {
         let plain = &self.producer.handle.0;
         if self.conditions == Conditions::default()
             && let Some(output) = HeldOutput::current(plain.client())
@@ -181,8 +199,26 @@ impl ConditionalSend<'_> {
             spans.into_iter().for_each(|span| span.end(outcome));
             return Ok(vec![held?; records.len()]);
         }
+        if self.conditions.idempotency_key.is_some() && !self.conditions.first_wins {
+            self.conditions.fingerprint = fingerprint(&records, generated);
+        }
         let writer = self.producer.conditional_writer()?;
         let written = writer.write(plain, records, self.conditions).await;
         written.map_err(SendError::into_condition_error)
     }
+}
+
+/// Hashes what the caller has chosen of `records`.
+fn fingerprint(records: &[Record], generated: &[&str]) -> u32 {
+    let chosen = |record: &Record| {
+        let headers =
+            record.headers.iter().filter(|header| !generated.contains(&header.key.as_str()));
+        let headers = headers
+            .map(|header| v1::Header { key: header.key.clone(), value: header.value.clone() });
+        let Record { key, value, .. } = record.clone();
+        // A typed event's timestamp is its generated time.
+        let timestamp_ms = record.timestamp_ms.filter(|_| generated.is_empty());
+        (None, v1::Record { key, value, headers: headers.collect(), timestamp_ms })
+    };
+    Fingerprint::of_records(&Vec::from_iter(records.iter().map(chosen))).finish()
 }

@@ -162,7 +162,7 @@ impl ConditionalWriter {
         let shared = self.incarnations.current();
         let batch = shared.prepare_batch(&records, &conditions).await?;
         let (partition, record_count) = (batch.partition, batch.builder.record_count());
-        let Conditions { expected_offset, fence, idempotency_key } = conditions;
+        let Conditions { expected_offset, fence, idempotency_key, fingerprint, .. } = conditions;
         let claim = match fence {
             Some(name) => {
                 let key = ClaimKey { topic_id: shared.topic_id(), partition, name };
@@ -188,7 +188,12 @@ impl ConditionalWriter {
         }
         let fence = claim.clone().map(|(key, epoch)| v1::FenceClaim { name: key.name, epoch });
         let terms = BatchTerms {
-            conditions: v1::PublishConditions { expected_offset, fence, idempotency_key },
+            conditions: v1::PublishConditions {
+                expected_offset,
+                fence,
+                idempotency_key,
+                fingerprint,
+            },
             predecessor: predecessor.map(|last| Arc::clone(&last.completion)),
         };
         let completion = shared.admit_batch(batch, terms).await?;

@@ -36,4 +36,8 @@ pub(super) struct Conditions {
     pub(super) expected_offset: Option<i64>,
     pub(super) fence: Option<String>,
     pub(super) idempotency_key: Option<String>,
+    /// Whether a repeat of the key is a duplicate whatever its contents.
+    pub(super) first_wins: bool,
+    /// A hash of the contents, or 0 if they are not compared.
+    pub(super) fingerprint: u32,
 }

@@ -30,22 +30,24 @@ pub struct KeptFilter {
     pub filter: String,
     /// The offsets that were waiting when it was replaced, by partition.
     pub offsets: BTreeMap<u32, Range<i64>>,
+    /// Whether the events at those offsets that do not match were discarded instead.
+    pub discards: bool,
 }
 
 impl KeptFilter {
     /// Describes a filter for [`Admin::set_kept_filters`].
     pub fn new(filter: impl Into<String>, offsets: BTreeMap<u32, Range<i64>>) -> Self {
-        Self { filter: filter.into(), offsets }
+        Self { filter: filter.into(), offsets, discards: false }
     }
 
     fn from_wire(wire: v1::KeptFilter) -> Self {
         let offsets = wire.offsets.into_iter().map(|(partition, it)| (partition, it.start..it.end));
-        Self { filter: wire.filter, offsets: offsets.collect() }
+        Self { filter: wire.filter, offsets: offsets.collect(), discards: wire.discards }
     }
 
     fn into_wire(self) -> v1::KeptFilter {
         let mut wire = v1::KeptFilter::default();
-        wire.filter = self.filter;
+        (wire.filter, wire.discards) = (self.filter, self.discards);
         for (partition, range) in self.offsets {
             let offsets = wire.offsets.entry(partition).or_default();
             (offsets.start, offsets.end) = (range.start, range.end);

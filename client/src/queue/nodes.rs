@@ -222,6 +222,7 @@ impl Nodes {
                 bytes_max: DELIVERY_BYTES_MAX,
                 wait_ms_max: if waits { PULL_WAIT_MS } else { 0 },
                 is_busy_elsewhere: !is_idle,
+                job_ms_max: 0,
             }));
             self.last_turn += 1;
             link.pull = Some(Pull { count, sent_at: now, is_idle });

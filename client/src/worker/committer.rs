@@ -3,15 +3,13 @@
 //! The events that finish during one transaction form the next. They stay in the ledger until they
 //! are committed or their partition is lost, so an aborted transaction is repeated without calling
 //! the handlers again. The group's coordinator rejects it if a partition has moved meanwhile.
-
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::WorkerError;
-use super::dead_letter::{ensure_topic, extend_retention};
+use super::dead_letter::ensure_topic;
 use super::executor::KeyedExecutor;
 use super::ledger::{Disposition, Ledger, ReadyEvent};
 use super::runner::Phase;
@@ -155,13 +153,6 @@ impl<S: Send + Sync + 'static> Committer<S> {
                 // The topic was deleted, probably to empty it.
                 if let Err(error) = ensure_topic(&self.executor.runner.client, topic).await {
                     tracing::warn!(topic, %error, "cannot create the dead-letter topic");
-                }
-                let mut sources = BTreeSet::new();
-                sources.extend(
-                    events.iter().filter_map(|it| Some(&it.finished.event.as_ref()?.topic)),
-                );
-                for source in sources {
-                    extend_retention(&self.executor.runner.client, topic, source).await;
                 }
             }
             // Smaller transactions will show which event is at fault.

@@ -34,6 +34,8 @@ const REASON_BYTES_MAX: usize = 4 << 10;
 
 /// The topic setting that limits the size of a record.
 const SIZE_LIMIT: &str = "max.message.bytes";
+/// The setting that declares a dead-letter topic.
+const RECEIVES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
 /// The header sets to try, in order, until the record fits. The last is empty, which leaves the
 /// record no larger than in its original topic.
@@ -66,36 +68,31 @@ const HEADERS: [&[&str]; 5] = [
     &[],
 ];
 
-/// Creates the topic if it does not exist.
+/// Creates the topic if it does not exist, and makes the brokers keep its waiting letters.
 pub(super) async fn ensure_topic(client: &Client, topic: &str) -> Result<(), AdminError> {
     let admin = client.admin();
+    // The brokers recognise only the default name by themselves.
+    let declaration = (!dead_letter::is_dead_letter_topic(topic))
+        .then(|| (RECEIVES_LETTERS.to_owned(), "true".to_owned()));
     match admin.get_topic(topic).await {
-        Ok(_) => return Ok(()),
+        Ok(_) if declaration.is_none() => return Ok(()),
+        Ok(_) => {
+            if let Err(error) = admin.update_topic(topic, declaration, []).await {
+                tracing::warn!(topic, %error, "waiting dead letters expire unless the topic has {RECEIVES_LETTERS}=true");
+            }
+            return Ok(());
+        }
         Err(error) if error.reason() == reason::UNKNOWN_TOPIC => {}
         Err(error) => return Err(error),
     }
-    match admin.create_topic(NewTopic::new(topic).partitions(1)).await {
+    let new = NewTopic {
+        config: declaration.into_iter().collect(),
+        ..NewTopic::new(topic).partitions(1)
+    };
+    match admin.create_topic(new).await {
         // Another worker of the group may have just created it.
         Err(error) if error.reason() != reason::TOPIC_EXISTS => Err(error),
         _ => Ok(()),
-    }
-}
-
-/// Makes the dead-letter topic keep records as long as `source`. A worker may lack the permission,
-/// so a failure is only logged.
-pub(super) async fn extend_retention(client: &Client, topic: &str, source: &str) {
-    let admin = client.admin();
-    let extended = async {
-        let (needed, current) = (admin.get_topic(source).await?, admin.get_topic(topic).await?);
-        let set = dead_letter::retention_changes(&needed.config, 1, &current.config);
-        // A configuration is empty if the worker may not see it.
-        if set.is_empty() || needed.config.is_empty() {
-            return Ok(());
-        }
-        admin.update_topic(topic, set, []).await.map(drop)
-    };
-    if let Err(error) = extended.await {
-        tracing::warn!(topic, source, %error, "dead letters may expire before their events");
     }
 }
 
@@ -201,7 +198,7 @@ pub(super) async fn send_to_dead_letter(
         // The topic was deleted, probably to empty it. Make sure that it exists for the next
         // attempt.
         let created = ensure_topic(client, producer.topic()).await;
-        extend_retention(client, producer.topic(), &event.topic).await;
+
         let why = created.err().map_or_else(|| error.to_string(), |error| error.to_string());
         return Err(DeadLetterError::Retriable(why));
     }

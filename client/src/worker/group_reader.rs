@@ -60,7 +60,11 @@ pub(super) async fn read<S: Send + Sync + 'static>(
                 // After an idle period, the progress timeout may expire before the next tick.
                 is_extended = is_extended || extend_if_busy(&topics);
             }
-            Some(Err(error @ (ConsumeError::Fenced { .. } | ConsumeError::Stopped { .. }))) => {
+            Some(Err(
+                error @ (ConsumeError::Fenced { .. }
+                | ConsumeError::Stopped { .. }
+                | ConsumeError::Missed { .. }),
+            )) => {
                 runner.fail(WorkerError::Consume(Box::new(error)));
             }
             Some(Err(error)) => tracing::warn!(%error, "consumer error; continuing"),

@@ -22,7 +22,7 @@
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 //! let client = Client::from_env().await?;
 //! let worker = client.worker("payments", Shop {}).topic("orders").on(charge);
-//! let worker = worker.unhandled(Unhandled::Retry).start().await?;
+//! let worker = worker.start().await?;
 //! worker.run_until(async { _ = tokio::signal::ctrl_c().await }, Duration::from_secs(20)).await?;
 //! # Ok(()) }
 //! ```
@@ -238,8 +238,8 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     /// Sets what happens to an event that has no handler and is not [ignored](Self::ignore). The
     /// worker logs such events, and counts them in [`WorkerStats::unhandled`].
     ///
-    /// The default is [`Unhandled::Skip`]. Prefer [`Unhandled::Retry`], which loses nothing when
-    /// events of a new type arrive before every instance can handle them.
+    /// The default is [`Unhandled::Retry`], which loses nothing when events of a new type arrive
+    /// before every instance can handle them.
     pub fn unhandled(mut self, action: Unhandled) -> Self {
         self.routes.unhandled = action;
         self
@@ -512,19 +512,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         }
         let reading = watch::Sender::new(());
         let reader = group_reader::read(executor, topics, reading.subscribe());
-        // Runs beside the reader, so that a slow response delays neither the start nor a shutdown.
-        let retain_letters = async move {
-            for source in &self.topics {
-                dead_letter::extend_retention(&self.client, &dead_letter_topic, source).await;
-            }
-            std::future::pending().await
-        };
-        let reader = async move {
-            tokio::select! {
-                () = reader => {}
-                () = retain_letters => {}
-            }
-        };
+
         let mut tasks = vec![runner.spawn(Task::WorkerReader, reader)];
         if let Some(committer) = committer {
             tasks.push(runner.spawn(Task::WorkerCommitter, committer.run(reading)));

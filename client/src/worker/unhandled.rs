@@ -20,10 +20,10 @@ const TYPE_CHARS_MAX: usize = 200;
 pub enum Unhandled {
     /// Finishes the event. In a rolling deployment, old instances then discard the events that only
     /// new ones can handle.
-    #[default]
     Skip,
     /// Retries the event like one whose handler failed, so that a newer instance can receive it,
     /// and dead-letters it after the last attempt. The circuit breaker ignores these failures.
+    #[default]
     Retry,
     /// Dead-letters the event at once.
     DeadLetter,

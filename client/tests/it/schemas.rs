@@ -230,6 +230,7 @@ async fn worker_routes_events_without_a_type_by_their_schema() {
     let worker = client
         .worker::<Handled>("billing", Arc::clone(&handled))
         .topic("orders")
+        .unhandled(highwater_client::worker::Unhandled::Skip)
         .on(|event: OrderPlaced, context: Context<Handled>| async move {
             context.state.lock().push(event.order_id);
         })

@@ -186,7 +186,12 @@ async fn failed_events_are_dead_lettered_with_the_reason() {
         context.state.note(&event);
         Outcome::Done
     };
-    let builder = case.builder().on(handler).failures_max(3).without_breaker();
+    let builder = case
+        .builder()
+        .on(handler)
+        .unhandled(highwater_client::worker::Unhandled::Skip)
+        .failures_max(3)
+        .without_breaker();
     let worker = start(builder).await;
     until("everything handled", async || {
         worker.stats().done == 2 && worker.stats().dead_lettered == 3

@@ -1,7 +1,7 @@
 //! The inventory service: reserves stock for orders and releases it when they are cancelled.
 
 use anyhow::Result;
-use highwater_client::worker::{Context, EventId, Unhandled, Worker, WorkerError};
+use highwater_client::worker::{Context, EventId, Worker, WorkerError};
 use highwater_client::{Client, Producer};
 use redb::TableDefinition;
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,7 @@ pub const INITIAL_STOCK: u32 = 700;
 pub async fn start(client: &Client, store: Store) -> Result<Worker, WorkerError> {
     let state = Inventory { store, events: client.producer("stock").build() };
     let worker = client.worker("inventory", state).topic("orders").on(reserve).on(release);
-    worker.ignore::<OrderConfirmed>().unhandled(Unhandled::Retry).start().await
+    worker.ignore::<OrderConfirmed>().start().await
 }
 
 async fn reserve(order: OrderPlaced, context: Context<Inventory>) -> Result<()> {

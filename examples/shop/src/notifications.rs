@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use highwater_client::Client;
-use highwater_client::worker::{Context, EventId, Unhandled, Worker, WorkerError};
+use highwater_client::worker::{Context, EventId, Worker, WorkerError};
 use redb::TableDefinition;
 
 use crate::events::{OrderCancelled, OrderConfirmed, OrderPlaced};
@@ -14,7 +14,7 @@ pub const SENT: Rows = TableDefinition::new("sent");
 /// Starts the service.
 pub async fn start(client: &Client, store: Store) -> Result<Worker, WorkerError> {
     let worker = client.worker("notifications", store).topic("orders").on(confirmed).on(cancelled);
-    worker.ignore::<OrderPlaced>().unhandled(Unhandled::Retry).start().await
+    worker.ignore::<OrderPlaced>().start().await
 }
 
 async fn confirmed(event: OrderConfirmed, context: Context<Store>) -> Result<()> {

@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use highwater_client::event::{Attributes, Event};
-use highwater_client::worker::{Context, EventId, Unhandled, Worker, WorkerError};
+use highwater_client::worker::{Context, EventId, Worker, WorkerError};
 use highwater_client::{Client, NewSchedule, Producer, Record};
 use redb::TableDefinition;
 use serde::{Deserialize, Serialize};
@@ -109,7 +109,7 @@ impl Orders {
     pub async fn start(&self, client: &Client) -> Result<Worker, WorkerError> {
         let builder = client.worker("orders", self.clone()).topic("payments").topic("stock");
         let builder = builder.on(payment_changed).on(payment_due).on(stock_changed);
-        builder.unhandled(Unhandled::Retry).start().await
+        builder.start().await
     }
 
     /// Places an order. Placing the same order again has no effect.

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use highwater_client::queue::NewQueue;
-use highwater_client::worker::{Context, EventId, Unhandled, Worker};
+use highwater_client::worker::{Context, EventId, Worker};
 use highwater_client::{Client, Producer};
 use redb::TableDefinition;
 
@@ -39,7 +39,7 @@ pub async fn start(client: &Client, store: Store) -> Result<Worker> {
     client.admin().create_queue(queue.if_not_exists()).await?;
     let state = Payments { store, events: client.producer("payments").build() };
     let worker = client.worker("payments", state).queue(QUEUE).on(charge).on(refund);
-    Ok(worker.ignore::<OrderConfirmed>().unhandled(Unhandled::Retry).start().await?)
+    Ok(worker.ignore::<OrderConfirmed>().start().await?)
 }
 
 async fn charge(order: OrderPlaced, context: Context<Payments>) -> Result<()> {

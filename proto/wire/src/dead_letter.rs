@@ -1,8 +1,9 @@
-//! What the broker and the Rust client share about dead letters: their headers, the notation that
-//! selects them, and their retention.
+//! What the broker and the Rust client share about dead letters: their topics, their headers, and
+//! the notation that selects them.
 
-use std::collections::BTreeMap;
+use bytes::Bytes;
 
+use crate::batch::BatchView;
 use crate::v1::DeadLetterRange;
 
 /// The start of each name. Such headers of an earlier dead-lettering are replaced.
@@ -27,8 +28,40 @@ pub const LOST: &str = "dead-letter-lost";
 /// Marks a letter that only names its event, because its share group does not copy records.
 pub const OMITTED: &str = "dead-letter-omitted";
 
-/// The compaction lag that stands for no limit: 1,000 years.
-const UNLIMITED_LAG_MS: i64 = 1_000 * 365 * 86_400_000;
+/// Marks the copy that a consumer group's redrive has published, which queues skip. It is the last
+/// header, and its value is [`copy_checksum`].
+pub const COPY: &str = "dead-letter-copy";
+const CHECKSUM_CHARS: usize = 8;
+
+/// Returns a checksum of a copy's contents. It keeps a handler that forwards the copy's headers from
+/// marking its own event.
+pub fn copy_checksum(key: Option<&[u8]>, value: Option<&[u8]>) -> String {
+    let checksum =
+        crc32c::crc32c_append(crc32c::crc32c(key.unwrap_or_default()), value.unwrap_or_default());
+    format!("{checksum:0CHECKSUM_CHARS$x}")
+}
+
+/// Whether a stored batch is the copy of a group's redrive.
+#[inline]
+pub fn is_redriven_copy(batch: &Bytes) -> bool {
+    // Such a batch is not compressed, and ends with the header's name, a length and the checksum.
+    let name_end = batch.len().saturating_sub(1 + CHECKSUM_CHARS);
+    if !batch[..name_end].ends_with(COPY.as_bytes()) {
+        return false;
+    }
+    let records = BatchView::parse(batch.clone())
+        .and_then(|view| view.records()?.collect::<Result<Vec<_>, _>>());
+    matches!(records.as_deref(), Ok([record])
+if batch.ends_with(copy_checksum(record.key.as_deref(), record.value.as_deref()).as_bytes()))
+}
+
+/// What follows the name of a group or a queue in that of its dead-letter topic.
+pub const TOPIC_SUFFIX: &str = ".dead-letter";
+
+/// Whether a topic has the name of a dead-letter topic. A queue can choose any other.
+pub fn is_dead_letter_topic(topic: &str) -> bool {
+    topic.ends_with(TOPIC_SUFFIX)
+}
 
 /// Parses `PARTITION:OFFSET`, or `PARTITION:FIRST-LAST` with both ends included.
 pub fn parse_range(text: &str) -> Option<DeadLetterRange> {
@@ -37,33 +70,6 @@ pub fn parse_range(text: &str) -> Option<DeadLetterRange> {
     let (partition, start_offset) = (partition.parse().ok()?, first.parse().ok()?);
     let end_offset = last.parse::<i64>().ok()?.checked_add(1)?;
     (start_offset < end_offset).then_some(DeadLetterRange { partition, start_offset, end_offset })
-}
-
-/// Returns the settings that make the topic `target` keep records `factor` times as long as the
-/// topic `source`. Both configurations must include their defaults. No change shortens retention.
-pub fn retention_changes(
-    source: &BTreeMap<String, String>,
-    factor: i64,
-    target: &BTreeMap<String, String>,
-) -> BTreeMap<String, String> {
-    type Config = BTreeMap<String, String>;
-    let has = |config: &Config, policy| {
-        config.get("cleanup.policy").is_some_and(|it| it.contains(policy))
-    };
-    let limit = |config: &Config, key| config.get(key)?.parse::<i64>().ok().filter(|it| *it >= 0);
-    let needed = |key| limit(source, key).filter(|_| has(source, "delete"))?.checked_mul(factor);
-    let needed_ms = needed("retention.ms");
-    let lag_ms = needed_ms.unwrap_or(i64::MAX).min(UNLIMITED_LAG_MS);
-    let needs = [
-        ("delete", "retention.ms", needed_ms),
-        ("delete", "retention.bytes", needed("retention.bytes")),
-        ("compact", "min.compaction.lag.ms", Some(lag_ms)),
-        ("compact", "max.compaction.lag.ms", Some(lag_ms)),
-    ];
-    let unmet = needs.into_iter().filter(|&(policy, key, needed)| {
-        has(target, policy) && limit(target, key).is_some_and(|it| it < needed.unwrap_or(i64::MAX))
-    });
-    unmet.map(|(_, key, needed)| (key.to_owned(), needed.unwrap_or(-1).to_string())).collect()
 }
 
 #[cfg(test)]
@@ -77,29 +83,6 @@ mod tests {
         assert_eq!([parse("1:5"), parse("0:2-4")], [Some((1, 5..6)), Some((0, 2..5))]);
         for invalid in ["", "5", "0:-1", "0:4-3", "0:1-", "0:0--1", "0:9223372036854775807"] {
             assert_eq!(parse(invalid), None, "{invalid}");
-        }
-    }
-
-    #[test]
-    fn retention_is_only_extended() {
-        let pairs = |text: &str| -> BTreeMap<String, String> {
-            let pairs = text.split(' ').filter_map(|it| it.split_once('='));
-            pairs.map(|(key, value)| (key.into(), value.into())).collect()
-        };
-        let defaults = "cleanup.policy=delete retention.ms=7 min.compaction.lag.ms=0";
-        let config = |text| pairs(&format!("{defaults} {text}"));
-        for (source, factor, target, expected) in [
-            ("retention.ms=3", 2, "", ""),
-            ("", 2, "retention.ms=-1", ""),
-            ("", 2, "", "retention.ms=14"),
-            ("cleanup.policy=compact", 1, "", "retention.ms=-1"),
-            ("", 1, "retention.bytes=5", "retention.bytes=-1"),
-            ("retention.ms=9", 1, "cleanup.policy=compact", "min.compaction.lag.ms=9"),
-        ] {
-            assert_eq!(
-                retention_changes(&config(source), factor, &config(target)),
-                pairs(expected)
-            );
         }
     }
 }

@@ -130,3 +130,11 @@ pub const REPLACED: u32 = 9;
 pub const RUNS: u32 = 9;
 /// Tombstones have names, and topics have creation times.
 pub const SUCCESSORS: u32 = 9;
+
+/// Topics can follow the cluster's default replication factor.
+pub const DEFAULT_REPLICAS: u32 = 10;
+/// Queues hold their unfinished messages by default. Share groups read only committed events, and
+/// keep those that use up their deliveries.
+pub const SAFE_QUEUES: u32 = 10;
+/// All nodes accept cursors with a time of issue.
+pub const CURSOR_TIMES: u32 = 10;

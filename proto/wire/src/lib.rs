@@ -16,6 +16,8 @@ pub mod client_id;
 #[doc(hidden)]
 pub mod cloud_event;
 pub mod conditions;
+#[doc(hidden)]
+pub mod consent;
 mod convert;
 pub mod coverage;
 pub mod dead_letter;
@@ -29,6 +31,8 @@ pub mod escape;
 pub mod event_json;
 #[doc(hidden)]
 pub mod feature_level;
+#[doc(hidden)]
+pub mod fingerprint;
 #[doc(hidden)]
 pub mod group;
 pub mod isolation;

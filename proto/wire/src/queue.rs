@@ -111,6 +111,7 @@ pub fn state_name(state: QueuePartitionState) -> &'static str {
         QueuePartitionState::TooManyUnacknowledged => "too many unacknowledged",
         QueuePartitionState::WorkersReconnecting => "workers reconnecting",
         QueuePartitionState::Stuck => "stuck",
+        QueuePartitionState::Stalled => "stalled",
         QueuePartitionState::Paused => "paused",
         QueuePartitionState::LeaderMissing => "leader missing",
     }

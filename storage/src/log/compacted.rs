@@ -73,6 +73,9 @@ struct Shared {
     next_file: AtomicU64,
     state: RwLock<Arc<State>>,
     open: OpenSealed,
+    /// The time of the last append to each listed segment that has been read for it, by file number
+    /// and end offset. The manifest has only the records' own timestamps.
+    append_times: RwLock<BTreeMap<(u64, u64), i64>>,
     /// Set when the `Compacted` is dropped. Staged replacements are then invalid and must not touch
     /// the directory.
     is_closed: AtomicBool,
@@ -139,6 +142,7 @@ impl Compacted {
             next_file: AtomicU64::new(next_file),
             state: RwLock::new(Arc::new(state)),
             open,
+            append_times: RwLock::default(),
             is_closed: AtomicBool::new(false),
         };
         if has_manifest {
@@ -402,6 +406,37 @@ impl CompactedReader {
             }
             Ok(out)
         })
+    }
+
+    /// Returns when a segment's last entry was appended to the log, in Unix milliseconds. That is
+    /// unknown until [`Self::load_append_times`] has run.
+    pub fn last_append_time_ms(&self, segment: &CompactedSegment) -> Option<i64> {
+        self.shared.append_times.read().get(&(segment.file, segment.end_offset)).copied()
+    }
+
+    /// Reads the last entry of each segment whose append time is not known yet.
+    ///
+    /// # Errors
+    /// If a segment cannot be read.
+    pub fn load_append_times(&self) -> Result<(), StorageError> {
+        let times = self.read_with_retry(|state| {
+            let mut times = BTreeMap::new();
+            for (info, segment) in state.infos().iter().zip(&state.segments) {
+                let mut time_ms = self.last_append_time_ms(info);
+                if time_ms.is_none() {
+                    let last = info.end_offset.saturating_sub(1);
+                    let mut frames =
+                        self.frames(info, segment, |points| points.before_offset(last))?;
+                    while let Some(frame) = frames.next()? {
+                        time_ms = Some(frame.header.meta.append_time_ms);
+                    }
+                }
+                times.extend(time_ms.map(|time_ms| ((info.file, info.end_offset), time_ms)));
+            }
+            Ok(times)
+        })?;
+        *self.shared.append_times.write() = times;
+        Ok(())
     }
 
     /// The first entry whose greatest create time is at least `timestamp_ms`; `None` if there is

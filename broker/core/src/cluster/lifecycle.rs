@@ -27,6 +27,7 @@ use super::membership::rollback_timer::{FINALIZE_AFTER_MS, RollbackTimer};
 use super::membership::run_keeper::RunKeeper;
 use super::membership::runs::RunHistory;
 use super::metadata::{Metadata, MetadataMachine, STALE_DIRECTORY_REASON, too_old_message};
+use super::node::DefaultReplicas;
 use super::node::{Inner, Node};
 use super::options::{BalancePolicy, NodeConfig, NodeDeps, NodeExtensions, StartError};
 use super::peer::PeerStreams;
@@ -185,6 +186,7 @@ impl Node {
             shaper,
             addresses: AddressBook::default(),
             foreign_clusters: Mutex::default(),
+            claim: Default::default(),
             recovery_claims: RecoveryClaims::default(),
             fences,
             replicas_behind: Mutex::default(),
@@ -195,7 +197,10 @@ impl Node {
             cancel: CancellationToken::new(),
             cluster_clock,
             rollback_timer,
-            internal_replication_factor: extensions.internal_replication_factor,
+            default_replicas: DefaultReplicas {
+                internal: extensions.internal_replication_factor,
+                topics: config.default_replication_factor,
+            },
             config,
             deps,
         };
@@ -226,6 +231,7 @@ impl Node {
         tasks.spawn(self.clone().fence_loop());
         tasks.spawn(self.clone().search_loop());
         tasks.spawn(self.clone().foreign_cluster_loop());
+        tasks.spawn(super::peers::claims::run(self.clone()));
         tasks.spawn(self.clone().repair_loop());
         tasks.spawn(self.clone().pull_loop(pulls));
         tasks.spawn(self.clone().move_loop());

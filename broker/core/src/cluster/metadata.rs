@@ -94,6 +94,9 @@ pub(crate) struct Metadata {
     pub(crate) log_history: Arc<LogHistory>,
     /// The replica counts that do not follow from a partition's placement or the configuration.
     pub(crate) desired_replicas: SharedMap<GroupId, u32>,
+    /// By topic name: true if its replication factor follows the cluster's default, and false if a
+    /// user has confirmed it.
+    pub(crate) follows_default_replicas: SharedMap<String, bool>,
     pub(crate) epoch_floors: EpochFloors,
     pub(crate) group_configs: SharedMap<String, GroupConfig>,
     pub(crate) cluster_config: ClusterConfig,
@@ -145,6 +148,7 @@ impl Metadata {
             Some(Command::CreateTopic(create)) => self.create_topic(create, command),
             Some(Command::RejectTopic(reject)) => self.reject_topic(index, &reject.name),
             Some(Command::UpdateTopic(update)) => self.update_topic(update),
+            Some(Command::ConfirmReplicas(name)) => self.confirm_replicas(name),
             Some(Command::DeleteTopic(delete)) => self.delete_topic(delete, command),
             Some(Command::NodeStarted(started)) => self.node_started(started),
             Some(Command::LeaseProducerIds(lease)) => {
@@ -255,6 +259,9 @@ impl Metadata {
             config: create.config.clone(),
         };
         self.topics.insert(topic);
+        if create.follows_default_replicas {
+            self.follows_default_replicas.insert(create.name.clone(), true);
+        }
         self.record_creation_time(&create.name, command.time_ms);
         self.rejected_topics.remove(&create.name);
         self.epoch_floors.topic_created(&create.name);
@@ -353,6 +360,14 @@ impl Metadata {
         MetadataOutcome::default()
     }
 
+    fn confirm_replicas(&mut self, name: &str) -> MetadataOutcome {
+        if !self.topics.contains_key(name) {
+            return unknown_topic(name);
+        }
+        self.follows_default_replicas.insert(name.to_owned(), false);
+        MetadataOutcome::default()
+    }
+
     fn delete_topic(
         &mut self,
         delete: &internal::DeleteTopic,
@@ -373,6 +388,7 @@ impl Metadata {
             }
             self.tiering.topic_deleted(topic, command.time_ms.unwrap_or_default());
             self.mirrors.by_topic.remove(&delete.name);
+            self.follows_default_replicas.remove(&delete.name);
             self.topics.remove(&delete.name);
             self.delete_share_queues(&delete.id);
             self.add_tombstone(delete);
@@ -554,6 +570,7 @@ impl Metadata {
             sessions: self.access.sessions.values().cloned().collect(),
             log_history: self.log_history.to_image(),
             desired_replicas: self.desired_replicas.iter().copied().collect(),
+            follows_default_replicas: self.follows_default_replicas.iter().cloned().collect(),
             epoch_floors: self.epoch_floors.to_image(),
             group_configs: group_configs::to_image(&self.group_configs),
             cluster_configs: self.cluster_config.to_image(),
@@ -591,7 +608,7 @@ impl Metadata {
             next_producer_id: image.next_producer_id,
             id_floor: image.id_floor,
             node_id_floor: image.node_id_floor,
-            queues: QueueCatalog::from_image(image.queues),
+            queues: QueueCatalog::from_image(image.queues, image.feature_level),
             mirrors: MirrorCatalog::from_images(image.mirrors, image.mirrored_topics),
             tiering: image.tiering.map(TieringCatalog::from_image).unwrap_or_default(),
             registry: Arc::new(Registry::from_image(image.leases)),
@@ -602,6 +619,7 @@ impl Metadata {
                 image.log_history.map(LogHistory::from_image).unwrap_or_default(),
             ),
             desired_replicas: image.desired_replicas.into_iter().collect(),
+            follows_default_replicas: image.follows_default_replicas.into_iter().collect(),
             epoch_floors: image.epoch_floors.map(EpochFloors::from_image).unwrap_or_default(),
             group_configs: group_configs::from_image(image.group_configs),
             cluster_config: ClusterConfig::from_image(image.cluster_configs),

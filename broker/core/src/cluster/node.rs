@@ -22,9 +22,11 @@ use super::metadata::Metadata;
 use super::options::{BalancePolicy, NodeConfig, NodeDeps};
 use super::peers::Peers;
 use super::peers::addresses::AddressBook;
+use super::peers::claim::Claim;
 use super::peers::in_sync::Announcements;
 use super::peers::leadership::Leadership;
 use super::peers::status_board::StatusBoard;
+
 use super::placement::loads::Surveys;
 use super::placement::report::ReportCache;
 use super::placement::stalls::MoveWatches;
@@ -41,13 +43,20 @@ use crate::error::BrokerError;
 use crate::replica::{Engine, PartitionHandle};
 use crate::time::ClusterClock;
 
+/// The configured replication factors of the topics that follow the size of the cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DefaultReplicas {
+    pub(crate) internal: u32,
+    pub(crate) topics: u32,
+}
+
 /// State of a node, shared by its tasks and its clones.
 pub(super) struct Inner {
     pub(super) config: NodeConfig,
     pub(super) deps: NodeDeps,
     pub(super) cluster_clock: Arc<ClusterClock>,
     pub(super) rollback_timer: RollbackTimer,
-    pub(super) internal_replication_factor: u32,
+    pub(super) default_replicas: DefaultReplicas,
     pub(super) membership: Membership,
     pub(super) runs: RunHistory,
     pub(super) metadata: MetadataClient,
@@ -65,6 +74,7 @@ pub(super) struct Inner {
     pub(super) addresses: AddressBook,
     /// Ids of foreign clusters found at former addresses of this cluster's nodes, by address.
     pub(super) foreign_clusters: Mutex<BTreeMap<String, String>>,
+    pub(super) claim: Claim,
     pub(super) fences: Fences,
     pub(super) recovery_claims: RecoveryClaims,
     /// Number of replicas still catching up after startup. Written by `startup_sync`.
@@ -262,6 +272,9 @@ impl Node {
         if let Some(why) = self.unconfirmed_reason() {
             check(false, "permissions", why);
         }
+        if let Some(why) = self.inner.claim.reason() {
+            check(false, "identity", why);
+        }
         if self.has_abandoned_metadata() {
             check(false, "recovery", "this node's metadata predates 'cluster recover'".into());
         }
@@ -376,6 +389,9 @@ impl Node {
         partition: u32,
         accepts: impl Fn(&PartitionHandle) -> bool,
     ) -> Result<PartitionHandle, BrokerError> {
+        if let Some(why) = self.inner.claim.reason() {
+            return Err(BrokerError::NotReady { why });
+        }
         let topic = found.name.as_str();
         if !topic_id.is_empty() && topic_id != found.id {
             return Err(self.if_authoritative(BrokerError::TopicIdMismatch {
@@ -464,6 +480,7 @@ impl Node {
         &self,
         request: &internal::GetFoundingStateRequest,
     ) -> internal::GetFoundingStateResponse {
+        self.receive_claim(request);
         let bootstrapper = &self.inner.membership.bootstrapper;
         let cluster_id = self.inner.membership.cluster_id();
         if !cluster_id.is_empty() && request.cluster_id == cluster_id {

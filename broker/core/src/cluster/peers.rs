@@ -1,6 +1,8 @@
 //! Tracks each peer's liveness and feature level. Peer addresses are in the `addresses` module.
 
 pub(super) mod addresses;
+pub(super) mod claim;
+pub(super) mod claims;
 pub(super) mod foreign_clusters;
 pub(super) mod in_sync;
 pub(super) mod leadership;

@@ -43,7 +43,7 @@ pub(crate) struct ClusterState {
     /// Whether a node supports a higher feature level than the cluster has.
     pub(crate) is_upgrading: bool,
     pub(crate) policy: BalancePolicy,
-    pub(crate) internal_replication_factor: u32,
+    pub(crate) default_replicas: super::node::DefaultReplicas,
 }
 
 /// Returns the nodes on which a partition's move creates a replica, even in place of an old one.
@@ -161,7 +161,7 @@ impl Node {
             is_upgrading: self.inner.deps.feature_level > metadata.feature_level
                 || levels.any(|level| level > metadata.feature_level),
             policy: self.inner.balance_policy,
-            internal_replication_factor: self.inner.internal_replication_factor,
+            default_replicas: self.inner.default_replicas,
             metadata: Arc::clone(&metadata),
         }
     }

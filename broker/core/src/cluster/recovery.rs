@@ -269,7 +269,7 @@ impl Node {
             Need::Misassigned(members) => members,
         };
         let holders = members.iter().copied().chain(partition.target_nodes()).chain(alive.clone());
-        let replicas_min = metadata.replicas_min(partition, self.inner.internal_replication_factor);
+        let replicas_min = metadata.replicas_min(partition, self.inner.default_replicas);
         let replicas = partition.target_nodes().count();
         let mut nodes = vec![from];
         for node in holders.filter(|node| alive.contains(node)) {

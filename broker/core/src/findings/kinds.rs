@@ -94,7 +94,7 @@ kinds! {
     TopicsFragile = "topics_fragile", Notice;
     SchedulesPaused = "schedules_paused", Notice;
     HiddenTransactionOpen = "hidden_transaction_open", Notice;
-    QueueNotice = "queue_notice", Notice;
+    GroupsNearLimit = "groups_near_limit", Notice;
     UpgradeUnfinalized = "upgrade_unfinalized", Notice;
     InternalPlaintext = "internal_plaintext", Notice;
     UnmatchedPrincipals = "unmatched_principals", Notice;
@@ -122,7 +122,9 @@ kinds! {
     GroupBlocked = "group_blocked", Warning;
     QueueBlocked = "queue_blocked", Warning;
     QueueStalled = "queue_stalled", Warning;
+    QueueHoldsEvents = "queue_holds_events", Warning;
     QueueWithoutWorkers = "queue_without_workers", Warning;
+    GroupBeforeGap = "group_before_gap", Warning;
     GroupStopped = "group_stopped", Warning;
     GroupFallingBehind = "group_falling_behind", Warning;
     QueueDeadLetters = "queue_dead_letters", Warning;

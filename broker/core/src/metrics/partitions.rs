@@ -36,7 +36,7 @@ impl PartitionFigures {
         }
         registry.register(
             "partition_dead_letters",
-            "Committed events that a topic named `*.dead-letter` retains, counted like a group's \
+            "Committed events that a dead-letter topic retains, counted like a group's \
              lag; reported by the leader",
             letters,
         );

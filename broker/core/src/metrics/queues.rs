@@ -40,6 +40,8 @@ pub struct QueueFigures {
     pub oldest_age: Duration,
     /// For how long messages have been ready without a delivery or an acknowledgement.
     pub stalled_for: Duration,
+    /// What the queue keeps from its topic's retention and compaction.
+    pub held_bytes: u64,
 }
 
 /// The queue series.
@@ -84,7 +86,7 @@ impl QueueSeries {
     ) {
         let [messages, failed, partitions] =
             [(); 3].map(|()| Family::<StateLabels, Gauge>::default());
-        let filtered = Family::<QueueLabels, Gauge>::default();
+        let [filtered, held] = [(); 2].map(|()| Family::<QueueLabels, Gauge>::default());
         let [ages, stalls] =
             [(); 2].map(|()| Family::<QueueLabels, Gauge<f64, AtomicU64>>::default());
         for (index, figures) in self.figures.lock().iter().enumerate() {
@@ -108,6 +110,8 @@ impl QueueSeries {
             filtered
                 .get_or_create(&QueueLabels { queue: queue() })
                 .inc_by(gauge_value(figures.filtered));
+            held.get_or_create(&QueueLabels { queue: queue() })
+                .inc_by(gauge_value(figures.held_bytes));
             let age = ages.get_or_create(&QueueLabels { queue: queue() });
             // The alert on the age ignores a queue that is paused or has nothing ready, and cannot
             // tell that from the sums.
@@ -132,6 +136,12 @@ impl QueueSeries {
             "queue_filtered_events",
             "Events that do not match the queue's filter",
             filtered,
+        );
+        registry.register(
+            "queue_held_bytes",
+            "Bytes that unfinished events keep beyond their topic's retention, or have kept from \
+             compaction for a day",
+            held,
         );
         registry.register(
             "queue_partitions",

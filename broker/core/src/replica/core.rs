@@ -47,6 +47,7 @@ mod ready;
 #[cfg(test)]
 mod ready_tests;
 mod rebuild;
+mod recent_keys;
 mod recovery;
 mod redundant_messages;
 mod remote;
@@ -259,6 +260,9 @@ struct AppendAckRequest {
 /// - Every record from `log_start` on is local, or covered by the remote pointer.
 /// - Between calls, every entry known to raft is in `log`.
 pub struct Core {
+    /// See [`Demands::waiting_letters_from`](crate::replica::Demands). The worker sets it.
+    pub(crate) waiting_letters_from: Option<u64>,
+    pub(crate) recent_keys: recent_keys::RecentKeys,
     group: u64,
     replica: u64,
     raw: RawNode<RaftLog>,

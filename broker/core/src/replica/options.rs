@@ -59,6 +59,8 @@ pub struct PartitionSettings {
     pub delete_retention_ms: i64,
     /// Minimum age before records may be compacted, in milliseconds of append time.
     pub min_compaction_lag_ms: i64,
+    /// Whether the partition receives dead letters, which are kept while they wait.
+    pub has_dead_letters: bool,
 }
 
 impl Default for PartitionSettings {
@@ -71,6 +73,7 @@ impl Default for PartitionSettings {
             compact: false,
             delete_retention_ms: i64::MAX,
             min_compaction_lag_ms: 0,
+            has_dead_letters: false,
         }
     }
 }

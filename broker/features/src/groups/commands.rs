@@ -118,6 +118,8 @@ pub enum GroupType {
 /// A group's entry in a listing.
 #[derive(Debug)]
 pub struct GroupSummary {
+    /// For how long the group has had no member and no commit.
+    pub idle_for: Duration,
     pub group: String,
     pub status: GroupStatus,
     pub members: usize,
@@ -129,6 +131,8 @@ pub struct GroupSummary {
 /// The description of a group.
 #[derive(Debug)]
 pub struct DescribedGroup {
+    /// For how long the group has had no member and no commit.
+    pub idle_for: Duration,
     pub status: GroupStatus,
     pub epoch: u64,
     pub members: Vec<DescribedMember>,
@@ -204,7 +208,7 @@ pub(crate) struct MemberSession {
 }
 
 /// Reads a coordinator's groups, by name, at a monotonic time.
-pub(super) type Inspection = Box<dyn FnOnce(&HashMap<String, GroupState>, Duration) + Send>;
+pub(super) type Inspection = Box<dyn FnOnce(&HashMap<String, GroupState>, usize, Duration) + Send>;
 
 /// A request to a coordinator.
 pub(super) enum Command {

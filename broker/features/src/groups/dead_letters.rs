@@ -2,13 +2,10 @@
 
 use crate::cluster::SharedView;
 
-const DEAD_LETTER_SUFFIX: &str = ".dead-letter";
-const REQUEUE_GROUP_SUFFIX: &str = ".returned";
+use highwater_wire::dead_letter::TOPIC_SUFFIX as DEAD_LETTER_SUFFIX;
+pub use highwater_wire::dead_letter::is_dead_letter_topic;
 
-/// Whether `topic` is named as a dead-letter topic.
-pub fn is_dead_letter_topic(topic: &str) -> bool {
-    topic.ends_with(DEAD_LETTER_SUFFIX)
-}
+const REQUEUE_GROUP_SUFFIX: &str = ".returned";
 
 /// Returns the consumer group whose workers write to `topic` by default.
 pub fn group_of_dead_letter_topic(topic: &str) -> Option<&str> {

@@ -62,6 +62,28 @@ impl Groups {
         .await
     }
 
+    /// Returns the number of groups of each coordinator that stores at least `count_min`, and those
+    /// of them that are empty.
+    pub async fn observe_crowded(
+        &self,
+        count_min: usize,
+    ) -> Result<Vec<(usize, Vec<ObservedGroup>)>, BrokerError> {
+        let mut crowded = Vec::new();
+        for commands in self.coordinators().local_queues()? {
+            let found = call(&commands, move |reply_to| {
+                Command::Inspect(Box::new(move |groups, stored, now| {
+                    let empty = groups.iter().filter(|(_, state)| state.is_empty());
+                    let empty = empty.map(|(name, state)| (name.clone(), state.describe(now)));
+                    // The caller may have stopped waiting.
+                    let _ =
+                        reply_to.send(Ok((stored >= count_min).then(|| (stored, empty.collect()))));
+                }))
+            });
+            crowded.extend::<Option<_>>(found.await?);
+        }
+        Ok(crowded)
+    }
+
     /// Calls `read` for each group, in its coordinator's task.
     async fn inspect<T: Send + 'static>(
         &self,
@@ -71,7 +93,7 @@ impl Groups {
         for commands in self.coordinators().local_queues()? {
             let read = read.clone();
             let found = call::<_, Vec<T>>(&commands, move |reply_to| {
-                Command::Inspect(Box::new(move |groups, now| {
+                Command::Inspect(Box::new(move |groups, _, now| {
                     let found = groups.iter().filter_map(|(name, state)| read(name, state, now));
                     // The caller may have stopped waiting.
                     let _ = reply_to.send(Ok(found.collect()));

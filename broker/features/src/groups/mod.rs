@@ -53,7 +53,7 @@ pub use engine::{
 pub use inspection::{ObservedGroup, ObservedOffset};
 pub use kafka_records::to_kafka_record;
 pub use offsets::{CommittedOffset, NewOffset};
-pub use options::{GroupOptions, OFFSETS_TOPIC};
+pub use options::{GroupOptions, IDLE_AFTER, OFFSETS_TOPIC};
 pub use pattern::compile as compile_pattern;
 pub use pending::TransactionId;
 pub use returned::{RETURNED_BYTES_MAX, ReturnedOffsets};

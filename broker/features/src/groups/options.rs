@@ -25,6 +25,9 @@ pub(super) const GROUP_BYTES_MAX: usize = 768 << 10;
 /// A new coordinator extends the members' deadlines by this much, since the old one may still have
 /// responded for that long.
 pub(super) const LEADERSHIP_LEASE: Duration = Duration::from_secs(2);
+/// A group that has been empty for this long raises no lag alert.
+pub const IDLE_AFTER: Duration = Duration::from_hours(7 * 24);
+
 /// Bounds of the session timeout.
 const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(1_800);
@@ -39,7 +42,7 @@ pub struct GroupOptions {
     pub offsets_partitions: u32,
     /// Replication factor of the offsets topic, capped at the number of nodes.
     pub offsets_replication_factor: u32,
-    /// How long committed offsets are kept after their group becomes empty.
+    /// How long committed offsets are kept after their group becomes empty; `Duration::MAX` for good.
     pub offsets_retention: Duration,
     /// The default session timeout.
     pub session_timeout: Duration,

@@ -23,6 +23,7 @@ use super::dead_letters::is_exempt_from_expiry;
 use super::engine::{Group, JoinSpec, TopicPartition};
 use super::loader::Loader;
 use super::offsets::CommittedOffset;
+use super::options::IDLE_AFTER;
 use super::options::{GroupOptions, LEADERSHIP_LEASE, PROGRESS_TIMEOUT_MAX};
 use super::pending::{TransactionId, WriteId};
 use super::records;
@@ -38,8 +39,8 @@ use crate::replica::{Outcome, PartitionHandle, ProducerEpoch};
 
 /// Interval between checks for expired groups.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
-/// Number of times per retention period that an empty group's age is stored. A change of
-/// coordinator loses at most one such interval.
+/// Number of times per week, or per shorter retention period, that an empty group's age is stored.
+/// A change of coordinator loses at most one such interval.
 const AGE_STEPS: u32 = 16;
 
 /// Offsets that are ready to be stored.
@@ -260,7 +261,12 @@ impl Shard {
                 expired.push(name.clone());
             } else if is_expiry_due {
                 state.jumps.expire(now);
-                state.store_empty_duration(name, now, retention / AGE_STEPS, &mut self.output);
+                state.store_empty_duration(
+                    name,
+                    now,
+                    retention.min(IDLE_AFTER) / AGE_STEPS,
+                    &mut self.output,
+                );
             }
         }
         for name in expired {
@@ -343,14 +349,15 @@ impl Shard {
             }
             Command::List { reply_to } => {
                 self.apply_all_effects();
-                let listed = self.groups.iter().map(|(name, state)| state.summary(name));
+                let listed =
+                    self.groups.iter().map(|(name, state)| state.summary(name, self.now()));
                 let share_groups = self.share_groups.iter().map(|(name, it)| it.summary(name));
                 let listed = listed.chain(share_groups).collect();
                 self.respond(reply_to, Ok(listed));
             }
             Command::Inspect(read) => {
                 self.apply_all_effects();
-                read(&self.groups, self.now());
+                read(&self.groups, self.groups.len() + self.share_groups.len(), self.now());
             }
             Command::DeleteOffsets { group, topic_partitions, reply_to } => {
                 let skipped = self.delete_offsets(&group, topic_partitions);

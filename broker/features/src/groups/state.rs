@@ -364,7 +364,7 @@ impl GroupState {
     }
 
     /// Whether the group has no members, not even pending ones.
-    fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.classic.is_empty() && self.non_classic_members().next().is_none()
     }
 

@@ -275,7 +275,9 @@ impl QueuePartition {
     ) -> Result<(Content, Acquired<Vec<Delivery>>), BrokerError> {
         let resources = self.resources().await?;
         let mut reader = resources.reader.lock().await;
-        let (visibility, has_filter) = self.call(|it| (it.visibility(), it.has_filter())).await?;
+        let (visibility, has_filter, has_always_held) =
+            self.call(|it| (it.visibility(), it.has_filter(), it.has_always_held())).await?;
+        reader.has_always_held = has_always_held;
         reader.set_visibility(visibility);
         reader.set_sparse(has_filter);
         let content = match content {

@@ -8,6 +8,7 @@ use highwater_wire::dead_letter::{
     ATTEMPTS, GROUP, LOST, OFFSET, OMITTED, PARTITION, PREFIX, REASON, TIMESTAMP, TOPIC,
 };
 use highwater_wire::feature_level;
+use highwater_wire::queue::default_dead_letter_topic;
 use highwater_wire::v1;
 
 use super::Dependencies;
@@ -295,12 +296,15 @@ async fn prepare(
         leader.call(latest.id, |queue| queue.begin_letters(target, Some(log.offsets.end))).await?;
     }
     let (config, copies) = (TopicConfig::read(&topic.config), copies_records(&view, queue));
+    // Older releases created this topic with its source's limit of that time.
+    let is_own_topic = *name == default_dead_letter_topic(&queue.name);
+    let bytes_max = if is_own_topic { usize::MAX } else { config.record_bytes_max as usize };
     let (mut offsets, mut rejected, mut bytes) = (Vec::new(), Vec::new(), 0);
     for offset in candidates {
         let record = reader.record(offset).await?;
         let size = record.as_ref().map_or(0, |it| it.payload_bytes() + 10 * it.headers.len());
         match record {
-            Some(record) if copies && record.payload_bytes() > config.record_bytes_max as usize => {
+            Some(record) if copies && record.payload_bytes() > bytes_max => {
                 rejected.push((offset, format!("it exceeds max.message.bytes of topic '{name}'")));
             }
             Some(record) if config.compact && !(copies && record.key.is_some()) => {

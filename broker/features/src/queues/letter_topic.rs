@@ -3,48 +3,40 @@
 use std::collections::BTreeMap;
 
 use highwater_wire::batch::LARGE_RECORD_BYTES_MAX;
-use highwater_wire::dead_letter::retention_changes;
 
 use crate::cluster::cluster_config::DEAD_LETTER_PREFIX;
 use crate::cluster::forwarding::prerequisite_failed;
-use crate::cluster::topic_config::{ACCEPTS_DEAD_LETTERS, TopicConfig, complete};
-use crate::cluster::{Node, QueueRetention, QueueView, SharedView, TopicView};
+use crate::cluster::topic_config::ACCEPTS_DEAD_LETTERS;
+use crate::cluster::{Node, QueueView, SharedView, TopicView};
 use crate::error::BrokerError;
 
 type Config = BTreeMap<String, String>;
 
-/// How much larger than its original a dead letter may be, because of its headers.
-const HEADER_BYTES_MAX: usize = 16 << 10;
-
-/// Returns the settings that a topic with `config` lacks to hold the dead letters of `queue`.
-pub fn missing_retention(queue: &QueueView, source: &TopicView, config: &Config) -> Config {
-    let factor = if queue.settings.retention == QueueRetention::Hold { 2 } else { 1 };
-    retention_changes(&complete(&source.config), factor, &complete(config))
+/// Returns the settings of a new dead-letter topic. Its size limit is the ceiling, because its
+/// source's limit can be raised later, and applies to Kafka's batches before decompression.
+pub fn dead_letter_topic_config() -> Config {
+    Config::from([("max.message.bytes".to_owned(), LARGE_RECORD_BYTES_MAX.to_string())])
 }
 
-/// Returns the settings of a queue's new dead-letter topic.
-pub fn dead_letter_topic_config(queue: &QueueView, source: &TopicView) -> Config {
-    let record_bytes = TopicConfig::read(&source.config).record_bytes_max as usize;
-    let record_bytes = (record_bytes + HEADER_BYTES_MAX).min(LARGE_RECORD_BYTES_MAX);
-    let mut config = missing_retention(queue, source, &Config::new());
-    config.insert("max.message.bytes".to_owned(), record_bytes.to_string());
-    config
+/// Returns the replication factor of a new dead-letter topic. 0 follows the cluster's default.
+pub fn dead_letter_replicas(node: &Node, view: &SharedView, name: &str, source: &TopicView) -> u32 {
+    let first = source.partitions.first().filter(|_| !view.follows_default_replicas(&source.name));
+    let replicas = first.and_then(|it| it.target_nodes().count().try_into().ok());
+    // The cluster may have lost nodes since the source was created.
+    replicas.filter(|replicas| node.check_new_topic(name, 1, *replicas).is_ok()).unwrap_or(0)
 }
 
-/// Creates a topic that is as durable as `source`, keeps records as long, and accepts its largest
-/// record. Succeeds if the topic exists.
+/// Creates a topic that is as durable as `source`. Succeeds if the topic exists.
 pub async fn create_dead_letter_topic(
     node: &Node,
     name: &str,
-    queue: &QueueView,
     source: &TopicView,
 ) -> Result<(), BrokerError> {
-    let config = dead_letter_topic_config(queue, source);
-    // With too few nodes for that many replicas, 0 selects the cluster's default.
-    let replicas =
-        source.partitions.first().and_then(|it| it.target_nodes().count().try_into().ok());
-    let replicas = replicas.filter(|replicas| node.check_new_topic(name, 1, *replicas).is_ok());
-    match node.create_assigned_topic(name, 1, replicas.unwrap_or(0), Vec::new(), config).await {
+    let replicas = dead_letter_replicas(node, &node.shared_view(), name, source);
+    match node
+        .create_assigned_topic(name, 1, replicas, Vec::new(), dead_letter_topic_config())
+        .await
+    {
         Ok(_) | Err(BrokerError::TopicExists { .. }) => Ok(()),
         Err(error) => Err(prerequisite_failed(error)),
     }
@@ -68,7 +60,7 @@ pub(super) async fn prepare_for_share_group(
     }
     let source = view.topic_of(queue).filter(|_| settings.creates_dead_letter_topics());
     let Some(source) = source else { return Ok(None) };
-    match create_dead_letter_topic(node, name, queue, source).await {
+    match create_dead_letter_topic(node, name, source).await {
         Ok(()) => {
             tracing::info!(topic = name, queue = queue.name, "created a dead-letter topic");
             Ok(None)

@@ -33,7 +33,7 @@ pub use self::dead_letters::{describe_letter, original_timestamp_ms};
 use self::leader::Leader;
 pub use self::letter_log::record_view;
 pub use self::letter_topic::{
-    create_dead_letter_topic, dead_letter_topic_config, missing_retention,
+    create_dead_letter_topic, dead_letter_replicas, dead_letter_topic_config,
 };
 pub use self::machine::{
     Action, Availability, Disconnect, Holding, Outcome, Receipt, Selection, Settlement, Stall,

@@ -241,6 +241,13 @@ impl QueuePartition {
         self.call(|queue| queue.handled()).await
     }
 
+    /// Returns the bytes that the queue keeps from its topic's retention and compaction.
+    pub async fn held_bytes(&self) -> Result<u64, BrokerError> {
+        let held_from = self.call(|queue| queue.held_from()).await?;
+        Ok(held_from
+            .map_or(0, |from| self.leader.handle.held_bytes(from, self.leader.now().wall_ms)))
+    }
+
     pub async fn stall(&self) -> Result<Stall, BrokerError> {
         self.call(Queue::stall).await
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_wire::batch::{self, BatchError, BatchHeader, BatchView, Compression, RecordView};
+use highwater_wire::dead_letter::is_redriven_copy;
 
 use crate::budget::{BatchKey, PART_BYTES_MAX, Parts};
 use crate::env::Tasks;
@@ -65,6 +66,8 @@ pub(super) struct Reader {
     topic: String,
     tasks: Tasks,
     visibility: Visibility,
+    /// Whether compaction cannot have removed one of the queue's unfinished messages.
+    pub(super) has_always_held: bool,
     /// By end offset.
     cache: BTreeMap<u64, Span>,
     cache_bytes: usize,
@@ -95,6 +98,7 @@ impl Reader {
             topic,
             tasks,
             visibility: Visibility::Uncommitted,
+            has_always_held: false,
             cache: BTreeMap::new(),
             cache_bytes: 0,
             is_sparse: false,
@@ -127,7 +131,7 @@ impl Reader {
     /// Returns the offset below which a gap at `offset`, which was just read, may have had messages.
     pub(super) fn removed_end(&self, offset: u64) -> u64 {
         let loss_end = self.cached(offset).filter(|end| self.cache[end].is_loss);
-        loss_end.unwrap_or_else(|| self.compacted_end())
+        loss_end.unwrap_or_else(|| if self.has_always_held { 0 } else { self.compacted_end() })
     }
 
     fn clear(&mut self) {
@@ -259,7 +263,8 @@ impl Reader {
             let end = entry.end_offset();
             self.insert(entry.base_offset, Span { start, ..Span::default() });
             let is_loss = batch::is_loss(&entry.payload);
-            let batch = (!is_loss).then_some(entry.payload);
+            // A group's redrive repeats an event that the queue has had already.
+            let batch = (!is_loss && !is_redriven_copy(&entry.payload)).then_some(entry.payload);
             self.insert(end, Span { start: entry.base_offset, batch, is_loss, ..Span::default() });
             start = end;
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use highwater_filter::DeliveryFilter;
 use highwater_wire::batch::{BatchHeader, is_loss};
+use highwater_wire::dead_letter::is_redriven_copy;
 
 use super::leader::{Leader, Running};
 use super::machine::{Exclusion, Exclusions, Queue, SurveyRequest, Waiting};
@@ -131,8 +132,8 @@ async fn examine(
 ) -> Result<Findings, BrokerError> {
     let Visible { entries, next_offset, .. } = read(leader, request).await?;
     let (start, reader) = (request.offsets.start, leader.new_reader());
-    let mut findings =
-        Findings { end: start, removed_end: reader.compacted_end(), ..Findings::default() };
+    let removed_end = if request.has_always_held { 0 } else { reader.compacted_end() };
+    let mut findings = Findings { end: start, removed_end, ..Findings::default() };
     let (mut bytes, mut yield_at) = (0, SLICE_BYTES);
     for entry in entries {
         if findings.is_full() {
@@ -143,11 +144,12 @@ async fn examine(
             findings.removed_end = findings.removed_end.max(entry.end_offset());
         }
         // Mirrors and restores store a gap as a batch without records.
-        if BatchHeader::read(&entry.payload)?.record_count == 0 {
+        if BatchHeader::read(&entry.payload)?.record_count == 0 || is_redriven_copy(&entry.payload)
+        {
             findings.missing_up_to(entry.end_offset());
             continue;
         }
-        if request.filter.is_none() && spared.is_none() {
+        if !request.kept.filters(request.filter.as_ref()) && spared.is_none() {
             findings.missing_up_to(entry.base_offset);
             findings.end = entry.end_offset();
             continue;

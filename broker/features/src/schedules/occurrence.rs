@@ -1,7 +1,7 @@
 //! Turns the record of a recurring schedule into the record of one occurrence.
 
-use highwater_broker_core::fingerprint::TRACE_HEADERS;
 use highwater_wire::cloud_event::conform;
+use highwater_wire::fingerprint::TRACE_HEADERS;
 use highwater_wire::schedule::{ID_HEADER, MISSED_SINCE_HEADER, TIME_HEADER};
 use highwater_wire::timestamp::rfc3339;
 use highwater_wire::v1;

@@ -32,9 +32,9 @@ impl Outline {
     pub(super) fn expired_to(&self, limits: Retention, later_bytes: u64, demands: &Demands) -> u64 {
         let later = RetentionSegment { end_offset: u64::MAX, bytes: later_bytes, time_ms: None };
         let segments: Vec<_> = self.0.iter().copied().chain([later]).collect();
-        let is_too_old = |segment: &RetentionSegment, factor: u8| {
+        let is_too_old = |segment: &RetentionSegment| {
             let (Some(time_ms), Some(age_ms)) = (segment.time_ms, limits.ms) else { return false };
-            let expiry_ms = time_ms.saturating_add_unsigned(age_ms.saturating_mul(factor.into()));
+            let expiry_ms = time_ms.saturating_add_unsigned(age_ms);
             demands.now_ms.is_some_and(|now_ms| now_ms > expiry_ms)
         };
         let expired_to = deletable_to(&segments, limits.bytes, is_too_old, demands);
@@ -119,15 +119,14 @@ mod tests {
     }
 
     #[test]
-    fn queue_that_holds_records_doubles_both_limits() {
+    fn queue_that_holds_records_lifts_the_age_limit_and_doubles_the_size_limit() {
         let expired_to = |limits, later_bytes, now_ms, held_from| {
             let mut demands = demands_at(now_ms);
             demands.queues.held_from = Some(held_from);
             outline(&[0]).expired_to(limits, later_bytes, &demands)
         };
         assert_eq!(expired_to(BY_AGE, 0, 101, 10), 10, "the queue has finished the object");
-        assert_eq!(expired_to(BY_AGE, 0, 200, 9), 0);
-        assert_eq!(expired_to(BY_AGE, 0, 201, 9), 10);
+        assert_eq!(expired_to(BY_AGE, 0, 1_000_000, 9), 0);
         let by_size = Retention { ms: None, bytes: Some(100) };
         assert_eq!(expired_to(by_size, 199, 0, 9), 0);
         assert_eq!(expired_to(by_size, 200, 0, 9), 10);

@@ -266,7 +266,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "groups.offsets_retention_ms",
-        "How long committed offsets are kept after a group's last member has left.",
+        "How long committed offsets are kept after a group's last member has left. If empty, they do not expire.",
     ),
     (
         "groups.session_timeout_ms",

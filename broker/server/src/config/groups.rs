@@ -27,7 +27,9 @@ impl Config {
             offsets_partitions: groups.offsets_partitions,
             offsets_replication_factor: groups.offsets_replication_factor,
             initial_delay: Duration::from_millis(self.kafka.first_rebalance_ms),
-            offsets_retention: Duration::from_millis(groups.offsets_retention_ms),
+            offsets_retention: groups
+                .offsets_retention_ms
+                .map_or(Duration::MAX, Duration::from_millis),
             session_timeout: Duration::from_millis(groups.session_timeout_ms.into()),
             progress_timeout: Duration::from_millis(groups.progress_timeout_ms.into()),
             groups_max: size(groups.groups),

@@ -399,7 +399,20 @@ pub(super) const KEYS: &[Key] = &[
     number!("topics.retention_check_ms", topics.retention_check_ms, 10..=86_400_000),
     number!("groups.offsets_partitions", groups.offsets_partitions, 1..=1_000),
     number!("groups.offsets_replication_factor", groups.offsets_replication_factor, 1..=9),
-    number!("groups.offsets_retention_ms", groups.offsets_retention_ms, 1_000..=3_153_600_000_000),
+    Key {
+        name: "groups.offsets_retention_ms",
+        values: "a number in 1_000..=3_153_600_000_000, or empty",
+        set: |config, text| {
+            let parse =
+                || parse_number("groups.offsets_retention_ms", text, 1_000..=3_153_600_000_000);
+            config.groups.offsets_retention_ms =
+                (!text.trim().is_empty()).then(parse).transpose()?;
+            Ok(())
+        },
+        get: |config| {
+            config.groups.offsets_retention_ms.map(|ms| ms.to_string()).unwrap_or_default()
+        },
+    },
     number!("groups.session_timeout_ms", groups.session_timeout_ms, 500..=1_800_000),
     number!("groups.progress_timeout_ms", groups.progress_timeout_ms, 1_000..=86_400_000),
     number!("groups.groups", groups.groups, 1..=1_000_000),
@@ -570,7 +583,7 @@ pub(super) fn defaults() -> Config {
         groups: GroupsSection {
             offsets_partitions: 16,
             offsets_replication_factor: 3,
-            offsets_retention_ms: 604_800_000,
+            offsets_retention_ms: None,
             session_timeout_ms: super::groups::SESSION_TIMEOUT_MS,
             progress_timeout_ms: 300_000,
             groups: 10_000,

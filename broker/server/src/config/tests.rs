@@ -121,7 +121,7 @@ fn numbers_accept_the_units_that_fit_their_key() {
         "limits.topics=4KiB",
     ])
     .unwrap();
-    assert_eq!(config.groups.offsets_retention_ms, 604_800_000);
+    assert_eq!(config.groups.offsets_retention_ms, Some(604_800_000));
     assert_eq!(config.raft.tick_ms, 50);
     assert_eq!(config.storage.spare_bytes, 64_000_000);
     assert_eq!(config.limits.in_flight_bytes, 512 << 20);

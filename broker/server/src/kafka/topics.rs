@@ -10,7 +10,7 @@ use super::topic_key::{partition_number, read_topic_name};
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, node_id};
 use crate::error::BrokerError;
-use crate::service::{NewTopic, NodeId, summary, topic_config, wire_offset};
+use crate::service::{NewTopic, NodeId, topic_config, wire_offset};
 
 const DUPLICATE_TOPIC: &str = "the topic appears more than once in the request";
 /// The tagged field `TopicConfigErrorCode` of CreateTopics.
@@ -129,7 +129,7 @@ impl Kafka {
         }
         let topic = match validate_only {
             true => creation.plan(request?),
-            false => creation.create(request?).await.map(|topic| summary(&topic)),
+            false => creation.create(request?).await.map(|topic| creation.summary(&topic)),
         };
         let topic = topic.map_err(|error| failure(&error))?;
         Ok(CreatedTopic { topic, may_describe_configs: creation.may_describe_configs() })
@@ -327,6 +327,11 @@ impl Kafka {
                 "the topic already has {current} partitions; the new count ({count}) must be higher"
             );
             return Err((errors::INVALID_PARTITIONS, message));
+        }
+        if update.has_ordered_queue() {
+            let message = "the topic has an ordered queue, which would deliver a key's events out of order; \
+                           drain it, and confirm the change with 'broker-cli topic alter --partitions'";
+            return Err((errors::INVALID_PARTITIONS, message.to_owned()));
         }
         let (assignment, replicas) = self.check_assignment(assignments.iter().flatten())?;
         if assignments.is_some() {

@@ -180,7 +180,15 @@ async fn recover_with_uploads(
     request: Request<v1::RecoveryServiceRecoverRequest>,
 ) -> Result<Response<v1::RecoveryServiceRecoverResponse>, Status> {
     let caller = caller_of(&request)?;
-    context.respond(context.service.cluster().recover_with(&caller, request.into_inner()).await)
+    let request = request.into_inner();
+    let preview = request.target.clone().filter(|target| target.from_node_id == 0);
+    let mut outcome = context.service.cluster().recover_with(&caller, request).await;
+    if let (Some(target), Ok(response)) = (preview, &mut outcome) {
+        for plan in &mut response.plans {
+            context.service.inspection().warn_of_gaps(&caller, &target, plan).await;
+        }
+    }
+    context.respond(outcome)
 }
 
 async fn rebalance(

@@ -11,6 +11,7 @@ use super::listener_context::ListenerContext;
 use super::methods::Admission;
 use super::{caller_of, connection_of, response_memory, work};
 use crate::service::QueueService;
+use crate::service::queue_change;
 
 /// Stands in for `WorkDelivery.must_drain` in the response to Receive, which cannot gain a field.
 const MUST_DRAIN_HEADER: &str = "highwater-must-drain";
@@ -59,13 +60,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     );
     forward!(calls, context, "QueueService/Get", QueueService::get);
     forward!(calls, context, "QueueService/List", QueueService::list);
-    forward_with_warnings!(
-        calls,
-        context,
-        "QueueService/Update",
-        QueueService::update,
-        Change::UpdateQueue
-    );
+    calls.unary("/highwater.v1.QueueService/Update", context, update);
     forward!(calls, context, "QueueService/Delete", QueueService::delete);
     forward!(calls, context, "QueueService/ListStuck", QueueService::list_stuck);
     forward_with_warnings!(
@@ -94,12 +89,25 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
         .admit(Admission::Session);
 }
 
+async fn update(
+    context: ListenerContext,
+    request: Request<v1::QueueServiceUpdateRequest>,
+) -> Result<Response<v1::QueueServiceUpdateResponse>, Status> {
+    let (caller, request) = (caller_of(&request)?, request.into_inner());
+    let change = queue_change(&request, false);
+    let make = Box::pin(context.service.queues().update(&caller, request));
+    let made = context.service.inspection().with_warnings(&caller, change, make).await;
+    context.respond_with_warnings(made)
+}
+
 async fn update_filter(
     context: ListenerContext,
     request: Request<v1::QueueFilterServiceUpdateRequest>,
 ) -> Result<Response<v1::QueueServiceUpdateResponse>, Status> {
     let (caller, request) = (caller_of(&request)?, request.into_inner());
-    let made = context.service.inspection().update_filter_with_warnings(&caller, request).await;
+    let change = queue_change(&request.update.clone().unwrap_or_default(), request.discard_waiting);
+    let make = Box::pin(context.service.queues().update_filter(&caller, request));
+    let made = context.service.inspection().with_warnings(&caller, change, make).await;
     context.respond_with_warnings(made)
 }
 

@@ -155,7 +155,7 @@ pub(crate) use self::share::{
 pub(crate) use self::shared::ServiceDeps;
 use self::topics::TopicService;
 pub(crate) use self::topics::creation::NewTopic;
-pub(crate) use self::topics::update::{UpdatePlan, summary};
+pub(crate) use self::topics::update::UpdatePlan;
 use self::transactions::TransactionService;
 pub(crate) use self::transactions::kafka::AddPartitionsError;
 pub(crate) use self::transactions::offsets::KafkaTransactionOffsets;
@@ -182,6 +182,7 @@ use crate::schemas::Schemas;
 use crate::traces::Traces;
 use crate::transactions::Transactions;
 pub(crate) use crate::transactions::{Enlist, Protocol};
+pub(crate) use inspection::queue_change;
 
 /// The limit on record bytes in a response. A larger batch or record is sent alone.
 pub(crate) const FETCH_BYTES_MAX: u64 = 3 << 20;

@@ -38,26 +38,26 @@ impl Service {
         let offsets = OffsetService::new(&shared, &partitions, &cursors);
         let transactions = TransactionService::new(&shared, &cluster, &offsets);
         let groups = GroupService::new(&shared, &partitions, &consume, &transactions);
-        let topics = TopicService::new(&shared, &partitions, &cluster, &offsets);
-        let queues = QueueService::new(&shared, &quotas, &cluster, &consume, &schemas, &topics);
+        let topics = TopicService::new(&shared, &partitions, &cluster);
+        let queues = QueueService::new(&shared, &quotas, &cluster, &consume, &schemas);
         let pubsub = PubSubService::new(&shared, &quotas, &produce, &cursors, &queues);
-        let dead_letters =
-            DeadLetterService::new(&shared, &partitions, &consume, &produce, &offsets, &queues);
+        let dead_letters = DeadLetterService::new(
+            &shared,
+            &partitions,
+            &consume,
+            &produce,
+            &offsets,
+            &groups,
+            &queues,
+        );
         let share = ShareService::new(&shared, &quotas, &partitions, &queues);
         let configs = ConfigService::new(&shared, &partitions, &cluster, &topics, &queues);
         let backup = BackupService::new(&shared, &groups);
         let mirrors = MirrorService::new(&shared, &queues);
         let dry_run =
             DryRunService::new(&shared, &cluster, &schedules, &topics, &queues, &configs, &mirrors);
-        let monitoring = MonitoringService::new(
-            &shared,
-            &partitions,
-            &cluster,
-            &transactions,
-            &groups,
-            &topics,
-            &queues,
-        );
+        let monitoring =
+            MonitoringService::new(&shared, &partitions, &cluster, &transactions, &groups, &queues);
         let inspection = InspectionService::new(
             &shared,
             &partitions,

@@ -5,6 +5,7 @@
 //! handlers only translate requests into calls of [`service`](crate::service).
 
 mod conditions;
+mod consent;
 mod dead_letters;
 #[cfg(test)]
 mod description;

@@ -156,6 +156,7 @@ async fn any_node_serves_conditions_once_all_are_upgraded() {
         assert_eq!(claim.next_offset, offset);
         let fence = |epoch| Some(v1::FenceClaim { name: "writer".into(), epoch });
         let valid = v1::PublishConditions {
+            fingerprint: 7,
             expected_offset: Some(offset),
             fence: fence(claim.epoch),
             idempotency_key: Some(format!("key {index}")),

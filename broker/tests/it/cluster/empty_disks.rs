@@ -36,3 +36,30 @@ async fn removed_founder_joins_under_a_new_id() {
     soon("readiness", nodes.broker(1).wait_ready()).await;
     assert_eq!(nodes.broker(1).node().id(), 5);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grown_cluster_replicates_its_topics_and_stops_a_first_node_that_bootstraps_again() {
+    let mut nodes = Nodes::prepare(|_| {});
+    nodes.config(0).node.seeds.clear();
+    nodes.run_until_ready(0).await;
+    let first = nodes.broker(0).node().clone();
+    for (name, factor) in [("following", 0), ("chosen", 1)] {
+        first.create_assigned_topic(name, 2, factor, Vec::new(), Default::default()).await.unwrap();
+    }
+    for index in 1..3 {
+        nodes.config(index).node.seeds.truncate(1);
+        nodes.run_until_ready(index).await;
+    }
+    let replicas = |name| first.topic(name, "").unwrap().partitions[1].replicas.len();
+    until("three replicas", || async {
+        replicas("following") == 3 && first.in_progress().is_empty()
+    })
+    .await;
+    assert_eq!(replicas("chosen"), 1);
+
+    drop(first);
+    nodes.stop(0).await;
+    nodes.wipe(0);
+    nodes.run(0).await;
+    nodes.wait_until_blocked_by(0, &["has a member with its address and ID"]).await;
+}

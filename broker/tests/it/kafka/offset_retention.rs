@@ -39,6 +39,7 @@ async fn offsets_expire_one_retention_period_after_the_last_commit() {
     let broker = Broker::start_with(move |config| {
         config.kafka.listen = Some(listen.clone());
         config.groups.offsets_partitions = 1;
+        config.groups.offsets_retention_ms = Some(7 * 86_400_000);
     })
     .await;
     broker.create_topic("orders", 2).await;

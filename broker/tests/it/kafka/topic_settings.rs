@@ -175,7 +175,7 @@ async fn broker_settings_follow_the_configuration() {
         ("message.max.bytes", ("1048588", 5)),
         ("node.id", ("1", 4)),
         ("num.partitions", ("6", 4)),
-        ("offsets.retention.minutes", ("10080", 5)),
+        ("offsets.retention.minutes", ("2147483647", 5)),
     ] {
         assert_eq!(value_and_source(&found[key]), expected, "{key}");
     }

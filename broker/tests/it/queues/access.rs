@@ -50,7 +50,8 @@ async fn each_permission_allows_exactly_its_calls() {
     let (secured, _) = start_secured().await;
     let cases: [(&[&str], &str); 8] = [
         (&["see queue *", "consume topic *"], "list get stuck letters browse"),
-        (&["consume topic *", "admin topic *", "consume group *", "admin group *"], ""),
+        // A topic's administrator sees the queues that hold its events.
+        (&["consume topic *", "admin topic *", "consume group *", "admin group *"], "list get"),
         (&["consume queue other", "consume topic orders"], ""),
         (&["see queue charges"], "list get stuck"),
         (&["consume queue char*"], "list get stuck"),

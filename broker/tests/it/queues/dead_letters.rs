@@ -103,29 +103,6 @@ async fn deleted_letters_are_reported_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retention_of_letters_follows_their_topic() {
-    const OF_GROUP: &str = "billing.dead-letter";
-    let Fixture { broker, admin, queue } = &Fixture::start(1).await;
-    let kept = async |topic| admin.get_topic(topic).await.unwrap().config["retention.ms"].clone();
-    queue.update(&[("retention", "hold")], &[]).await.unwrap();
-    assert_eq!(kept(DEAD_LETTERS).await, (14 * 86_400_000).to_string());
-
-    let clients = broker.clients();
-    for topic in [OF_GROUP, "other.dead-letter"] {
-        clients.create_topic(topic, 1).await;
-    }
-    let offsets = vec![v1::CommittedOffset { topic: TOPIC.into(), ..Default::default() }];
-    let commit = v1::CommitOffsetsRequest { group: "billing".into(), offsets };
-    until("a commit", || async { clients.groups().commit_offsets(commit.clone()).await.is_ok() })
-        .await;
-    admin.update_topic(TOPIC, map(&[("retention.ms", "-1")]), []).await.unwrap();
-    assert_eq!([kept(DEAD_LETTERS).await, kept(OF_GROUP).await], ["-1", "-1"]);
-    assert_ne!(kept("other.dead-letter").await, "-1");
-    queue.update(&[("dead_letter_topic", "other.dead-letter")], &[]).await.unwrap();
-    assert_eq!(kept("other.dead-letter").await, "-1");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn late_acknowledgement_closes_the_letter() {
     let it = Fixture::start(1).await;
     it.queue.update(&[("lock", "100ms"), ("max_deliveries", "1")], &[]).await.unwrap();

@@ -58,11 +58,6 @@ async fn acknowledge(queue: &Queue, messages: &[v1::QueueMessage]) {
     assert!(queue.settle(SettleAction::Acknowledge, messages).await.is_empty());
 }
 
-async fn has_notice(clients: &Clients, text: &str) -> bool {
-    let health = clients.cluster().check_health(v1::CheckHealthRequest::default()).await.unwrap();
-    health.get_ref().notices.iter().any(|it| it.contains(QUEUE) && it.contains(text))
-}
-
 async fn is_reported_stuck(clients: &Clients) -> bool {
     let mut client = v1::inspection_service_client::InspectionServiceClient::new(clients.channel());
     let report = client.get_attention(v1::GetAttentionRequest {}).await.unwrap();
@@ -91,8 +86,7 @@ async fn keys_stay_in_order_within_a_large_compressed_batch() {
 async fn compacted_messages_expire_under_the_topics_retention() {
     let topic =
         [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
-    let (_broker, clients, queue) = start(&topic, &[]).await;
-    assert!(has_notice(&clients, "--retention hold").await);
+    let (_broker, clients, queue) = start(&topic, &[("retention", "topic")]).await;
     for keys in [["a", "b", "c"], ["a", "c", "a"]] {
         publish(&clients, keys.map(|key| (key.to_owned(), "value".to_owned()))).await;
     }

@@ -58,7 +58,7 @@ async fn repeated_idempotency_key_gets_the_original_response() {
         }
     }
     let producer = site.rust_client().await.producer("orders").build();
-    assert!(producer.idempotency_key("one").send("1").await.unwrap().duplicate);
+    assert!(producer.idempotency_key("one").first_wins().send("1").await.unwrap().duplicate);
     let reused = post(BATCH, "one", r#"[{"value": 1}, {"value": 2}]"#).await;
     assert_eq!(reused.reason(), (422, "ID_REUSED".to_owned()));
     for key in ["", "\"\"", &"k".repeat(256), "a\r\nidempotency-key: b"] {

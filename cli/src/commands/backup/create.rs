@@ -82,7 +82,7 @@ async fn create(session: &Session, arguments: &CreateBackup) -> Result<(), Failu
     let client = session.connect().await?;
     let admin = client.admin();
     let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
-    run.cluster_id = cluster.broker.cluster_id;
+    (run.cluster_id, run.feature_level) = (cluster.broker.cluster_id, cluster.broker.feature_level);
     let mut topics = list_topics(session, &admin, &run.selection).await?;
     let mut visibility = Visibility::default();
     visibility.check(session, &admin, &run.selection, &topics).await?;
@@ -128,7 +128,17 @@ async fn create(session: &Session, arguments: &CreateBackup) -> Result<(), Failu
 
     let (mut new_records, mut new_bytes) = (0, 0);
     let mut unreadable = Vec::new();
-    for TopicListing { name, id, partitions, replication_factor, config } in topics {
+    for TopicListing {
+        name,
+        id,
+        partitions,
+        replication_factor,
+        follows_default_replicas,
+        config,
+        ..
+    } in topics
+    {
+        let replication_factor = if follows_default_replicas { 0 } else { replication_factor };
         let copied = (0..partitions).map(|number| copies.remove(&(name.clone(), number)));
         let Some(copied) = copied.collect::<Option<Vec<CopyResult>>>() else {
             run.missing.push(format!("topic '{name}'"));

@@ -12,6 +12,7 @@ use crate::output::notice;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) fn warn_of_skip(topic: &str, partition: u32, log_start: i64) {
+    super::note_missed_events();
     notice(&format!(
         "warning: the group skips to offset {log_start} in partition {partition} of '{topic}', \
          because earlier offsets were deleted before it read them"

@@ -2,7 +2,6 @@
 
 use highwater_client::CommittedOffset;
 use highwater_testing::until;
-use serde_json::json;
 
 use super::{admin, assert_exit, backup_path, create, spawn, topic_names};
 use crate::cluster::Cluster;
@@ -75,7 +74,7 @@ fn restore_that_cannot_finish_leaves_no_topics() {
 }
 
 #[test]
-fn retention_that_would_delete_restored_records_is_held_back() {
+fn restored_records_age_from_the_restore() {
     let cluster = Cluster::start();
     let path = &backup_path(&cluster);
     cluster.run_ok(&["topic", "create", "table", "-c", "cleanup.policy=compact,delete"]);
@@ -83,10 +82,9 @@ fn retention_that_would_delete_restored_records_is_held_back() {
     assert_exit(&cluster.produce(&["produce", "table", "--input", "json"], old), 0, "");
     cluster.run_ok(&["backup", "create", path]);
 
-    let restored = cluster.json(&["backup", "restore", path, "--as", "held", "-o", "json"]);
-    assert_eq!(restored["topics"][0]["held_back"], json!({"retention.ms": "604800000"}));
+    cluster.run_ok(&["backup", "restore", path, "--as", "kept"]);
     cluster.run_ok(&["backup", "restore", path, "--as", "set", "-c", "retention.ms=1d"]);
-    for (topic, retention_ms) in [("held", "-1"), ("set", "86400000")] {
+    for (topic, retention_ms) in [("kept", "604800000"), ("set", "86400000")] {
         let config = &cluster.json(&["topic", "describe", topic, "-o", "json"])["config"];
         assert_eq!(
             [&config["retention.ms"], &config["min.compaction.lag.ms"]],

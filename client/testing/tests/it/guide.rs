@@ -11,7 +11,7 @@ use futures::StreamExt;
 use highwater_client::ask::ServiceError;
 use highwater_client::event::Event;
 use highwater_client::queue::NewQueue;
-use highwater_client::worker::{Context, MemoryInbox, Unhandled, Worker};
+use highwater_client::worker::{Context, MemoryInbox, Worker};
 use highwater_client::{Client, Delivery, NewInstance, Producer, SendError, TransactionError};
 use highwater_testing::{Broker, soon};
 use serde::{Deserialize, Serialize};
@@ -90,7 +90,6 @@ async fn worker_handles_a_published_event() -> TestResult {
         .topic("orders")
         .on(charge)                                  // selected by the type of its first argument
         .on(refund)
-        .unhandled(Unhandled::Retry)                 // keeps events of a type that has no handler yet
         .concurrency(32)
         .inbox(MemoryInbox::new(100_000))
         .layer(TimeoutLayer::new(Duration::from_secs(5)))
@@ -132,7 +131,7 @@ async fn worker_handles_the_messages_of_a_queue() -> TestResult {
     let queue = NewQueue::new("charges", "orders").setting("order", "key").if_not_exists();
     client.admin().create_queue(queue).await?;
     let worker = client.worker("payments", shop).queue("charges").on(charge);
-    let worker = worker.unhandled(Unhandled::Retry).start().await?;
+    let worker = worker.start().await?;
     assert_eq!(soon("the charge", charges.recv()).await, Some(1250));
     broker.expect_queue_finished("charges").await;
     Ok(worker.shutdown(Duration::ZERO).await?)
@@ -184,7 +183,7 @@ async fn exactly_once_worker_runs_an_ordinary_handler() -> TestResult {
     let (broker, client) = broker_for_billing().await;
     let bills = client.producer("bills").build();
     let worker = client.worker("billing", bills).topic("orders").on(bill).exactly_once();
-    let worker = worker.unhandled(Unhandled::Retry).start().await?;
+    let worker = worker.start().await?;
     assert_eq!(broker.expect_published::<OrderBilled>().await.order_id, "o-1");
     worker.shutdown(Duration::from_secs(5)).await?;
     Ok(())
@@ -273,7 +272,7 @@ async fn bill(order: OrderPlaced, context: Context<Producer>) -> Result<(), Send
 async fn start_billing(client: &Client) -> Worker {
     let bills = client.producer("bills").build();
     let worker = client.worker("billing", bills).topic("orders").on(bill);
-    worker.unhandled(Unhandled::Retry).start().await.expect("billing starts")
+    worker.start().await.expect("billing starts")
 }
 
 #[tokio::test]

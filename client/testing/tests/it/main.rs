@@ -3,6 +3,7 @@
 //! `memory` is a separate binary, because its allocator counts every allocation in the process.
 
 mod ask;
+mod defaults;
 mod derive;
 mod guide;
 mod open_files;

@@ -1,7 +1,7 @@
 //! Runs the README's service and test, and checks that the README contains them verbatim.
 
 use highwater_client::event::Event;
-use highwater_client::worker::{Context, Unhandled, Worker};
+use highwater_client::worker::{Context, Worker};
 use highwater_client::{Client, Producer, SendError};
 use highwater_testing::Broker;
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ async fn bill(order: OrderPlaced, context: Context<Producer>) -> Result<(), Send
 async fn start_billing(client: &Client) -> Worker {
     let bills = client.producer("bills").build();
     let worker = client.worker("billing", bills).topic("orders").on(bill);
-    worker.unhandled(Unhandled::Retry).start().await.expect("billing starts")
+    worker.start().await.expect("billing starts")
 }
 // README: to here
 

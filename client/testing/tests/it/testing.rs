@@ -304,7 +304,7 @@ async fn rejected_commit_is_stored_once_the_error_clears() {
     assert_eq!(error.reason(), reason::DISK_FULL);
     let admin = client.admin();
     let stored = soon("fetching offsets", admin.group_offsets("billing")).await.unwrap();
-    assert!(stored.is_empty(), "{stored:?}");
+    assert!(stored.iter().all(|it| it.offset == 0), "{stored:?}");
 
     broker.clear_errors();
     soon("closing", events.close()).await;

@@ -42,7 +42,7 @@ impl Orders {
 // end
 
 // piece: payments
-use highwater_client::worker::{Context, MemoryInbox, Outcome, Unhandled, Worker, WorkerError};
+use highwater_client::worker::{Context, MemoryInbox, Outcome, Worker, WorkerError};
 
 struct Payments {
     events: Producer,
@@ -51,7 +51,7 @@ struct Payments {
 async fn start_payments(client: &Client) -> Result<Worker, WorkerError> {
     let state = Payments { events: client.producer("payments").source("/shop/payments").build() };
     let worker = client.worker("payments", state).topic("orders").on(charge);
-    worker.unhandled(Unhandled::Retry).inbox(MemoryInbox::new(100_000)).start().await
+    worker.inbox(MemoryInbox::new(100_000)).start().await
 }
 
 async fn charge(order: OrderPlaced, context: Context<Payments>) -> Result<Outcome, SendError> {

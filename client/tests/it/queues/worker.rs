@@ -88,9 +88,10 @@ async fn outcomes_settle_their_messages() {
     let letters = fixture.cluster.dead_letters(QUEUE).await;
     let mut reasons: Vec<_> = letters.iter().map(|it| it.header_str(DEAD_LETTER_REASON)).collect();
     reasons.sort();
-    assert_eq!(reasons, [Some("invalid"), Some("poison")]);
+    let unhandled = "the worker has no handler for an event without ce_type";
+    assert_eq!(reasons, ["invalid", "poison", unhandled].map(Some));
     let stats = worker.stats();
-    assert_eq!((stats.done, stats.skipped, stats.retried, stats.dead_lettered), (3, 2, 4, 2));
+    assert_eq!((stats.done, stats.skipped, stats.retried, stats.dead_lettered), (3, 1, 6, 3));
     soon("the shutdown", worker.shutdown(HOUR)).await.unwrap();
 }
 

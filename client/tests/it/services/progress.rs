@@ -7,7 +7,7 @@ use highwater_client::event::Event;
 use highwater_client::worker::{
     BreakerPolicy, Context, DEAD_LETTER_REASON, Outcome, Unhandled, Worker, WorkerBuilder,
 };
-use highwater_client::{Client, NewTopic, RetryPolicy, Start, reason};
+use highwater_client::{Client, RetryPolicy, Start, reason};
 use highwater_testing::{Cluster, soon, until};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -198,13 +198,4 @@ async fn worker_rejoins_without_a_deleted_topic_until_it_returns() {
     broker.create_topic("other", 1).await;
     publish(&broker.client().await, "other", "good", 1).await;
     until("the new topic", async || worker.stats().done == 2).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn dead_letters_are_kept_as_long_as_their_events() {
-    let (broker, client) = one_broker(1).await;
-    broker.create(NewTopic::new("archive").config("retention.ms", "-1")).await;
-    let _worker = start(worker(&client, &Arc::default()).topic(TOPIC).topic("archive")).await;
-    let letters = async || client.admin().get_topic("billing.dead-letter").await.unwrap();
-    until("the retention", async || letters().await.config["retention.ms"] == "-1").await;
 }

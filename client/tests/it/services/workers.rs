@@ -148,7 +148,13 @@ async fn queued_events_are_dropped_when_their_partition_is_revoked() {
         publish(&client, &placed(order)).await;
     }
     let shop = Shop::new();
-    let worker = start(builder(&client, &shop).concurrency(2).on(slow_handler)).await;
+    let worker = start(
+        builder(&client, &shop)
+            .concurrency(2)
+            .unhandled(highwater_client::worker::Unhandled::Skip)
+            .on(slow_handler),
+    )
+    .await;
     until("two handlers", async || shop.calls() == 2 && worker.stats().in_progress() == 3).await;
     recreate(&broker, &client, 1).await;
     // This event has no handler and needs no free slot. Once it is skipped, the worker is reading

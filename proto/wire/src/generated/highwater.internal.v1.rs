@@ -847,6 +847,9 @@ pub struct CursorPosition {
     /// A leader epoch in which the offset was valid, if one is known.
     #[prost(uint64, optional, tag = "3")]
     pub leader_epoch: ::core::option::Option<u64>,
+    /// In a response: no tombstone from this offset on has expired. Feature level 10.
+    #[prost(int64, tag = "4")]
+    pub removed_tombstones_end: i64,
 }
 /// Requests the offsets of a position.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2209,6 +2212,9 @@ pub struct DescribedQueue {
     /// Whether messages have since gone to a subscriber that misses its deadlines.
     #[prost(bool, tag = "7")]
     pub is_probing: bool,
+    /// The bytes that retention or compaction would have removed but for the queue's unfinished messages.
+    #[prost(uint64, tag = "8")]
+    pub held_bytes: u64,
 }
 /// One partition's part of a step on dead letters.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3663,6 +3669,9 @@ pub struct GetFoundingStateRequest {
     /// How many times a broker has started on the caller's data directory.
     #[prost(uint64, tag = "22")]
     pub boot_counter: u64,
+    /// Set by a metadata leader with a live majority: the ID of its member at the called address.
+    #[prost(uint64, tag = "23")]
+    pub claimed_node_id: u64,
 }
 /// A node's identity and bootstrap state.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3862,7 +3871,7 @@ pub struct MetadataCommand {
     /// The command type.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 80, 81, 45, 60, 70, 71, 72, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 110"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 80, 81, 45, 60, 70, 71, 72, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 110, 140"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -3988,6 +3997,9 @@ pub mod metadata_command {
         /// Stops counting the dead node with this id as a member, until it returns. Feature level 9.
         #[prost(uint64, tag = "110")]
         MarkReplaced(u64),
+        /// Makes the replication factor of the topic with this name a user's choice. Feature level 10.
+        #[prost(string, tag = "140")]
+        ConfirmReplicas(::prost::alloc::string::String),
     }
 }
 /// Identifies a command across retries.
@@ -4168,6 +4180,9 @@ pub struct CreateTopic {
     /// For a mirror's topic: its id in the source, of 16 bytes.
     #[prost(bytes = "bytes", tag = "11")]
     pub source_id: ::prost::bytes::Bytes,
+    /// Whether the topic's replication factor follows the cluster's default. Feature level 10.
+    #[prost(bool, tag = "12")]
+    pub follows_default_replicas: bool,
 }
 /// Prevents a topic from being created on first use, until it has been created explicitly.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4477,6 +4492,13 @@ pub struct MetadataImage {
     pub topic_creation_times_ms: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         i64,
+    >,
+    /// By topic name: true if its replication factor follows the cluster's default, and false if a user
+    /// has confirmed it. Feature level 10.
+    #[prost(btree_map = "string, bool", tag = "120")]
+    pub follows_default_replicas: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        bool,
     >,
 }
 /// A registered service instance.
@@ -5132,6 +5154,9 @@ pub struct QueueStateImage {
     /// The number of finished offsets whose events did not match the queue's filter.
     #[prost(uint64, tag = "18")]
     pub filtered: u64,
+    /// Whether the queue has held its unfinished messages ever since its start or its last seek.
+    #[prost(bool, tag = "19")]
+    pub has_always_held: bool,
 }
 /// How a queue affects the deletion of its topic's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -5139,7 +5164,7 @@ pub struct QueueStateImage {
 pub enum QueueRetentionMode {
     /// The topic's retention applies.
     Topic = 0,
-    /// Unfinished messages are kept for up to twice the topic's retention.
+    /// Unfinished messages are kept, up to twice the topic's size limit.
     Hold = 1,
     /// Segments are deleted once all queues have passed them.
     Acknowledged = 2,

@@ -53,7 +53,8 @@ pub struct PublishRequest {
     /// partial success, and returns the same positions. Use a unique value of at most 255 bytes, such
     /// as a UUID.
     ///
-    /// Each partition remembers its last 50,000 keys. After partitions are added to the topic, a
+    /// Each partition remembers its last 50,000 keys, and those of the last two minutes.
+    /// After partitions are added to the topic, a
     /// repeat may be stored again or rejected.
     #[prost(string, tag = "3")]
     pub idempotency_key: ::prost::alloc::string::String,

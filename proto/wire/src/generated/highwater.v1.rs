@@ -2451,6 +2451,9 @@ pub struct GroupListing {
     /// Its coordinator.
     #[prost(uint64, tag = "4")]
     pub coordinator_node_id: u64,
+    /// For how long the group has had no member and no commit.
+    #[prost(uint64, tag = "5")]
+    pub idle_ms: u64,
 }
 /// Requests a description of one group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3237,6 +3240,9 @@ pub struct TopicSummary {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Whether the replication factor follows the cluster's default as nodes join.
+    #[prost(bool, tag = "6")]
+    pub follows_default_replicas: bool,
 }
 /// Deletes a topic.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3564,6 +3570,9 @@ pub struct PreviewLossResponse {
     /// Whether everything was checked and counted.
     #[prost(bool, tag = "5")]
     pub is_complete: bool,
+    /// The ID of the topic or queue that would change; empty for a group or a new queue.
+    #[prost(string, tag = "6")]
+    pub id: ::prost::alloc::string::String,
 }
 /// A queue's definition.
 ///
@@ -3973,6 +3982,10 @@ pub struct WorkPull {
     /// `must_drain`.
     #[prost(bool, tag = "4")]
     pub is_busy_elsewhere: bool,
+    /// How long the worker may take for a job, if it extends its locks for that long. The queue does
+    /// not count as stalled any sooner.
+    #[prost(uint32, tag = "5")]
+    pub job_ms_max: u32,
 }
 /// Settles or extends messages. Requests may be pipelined, and their responses may be reordered.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4329,6 +4342,9 @@ pub enum QueuePartitionState {
     BlockedByTransaction = 11,
     /// Nothing can be delivered, and messages are stuck until an operator retries or skips them.
     Stuck = 12,
+    /// Messages are ready, and the queue has made no progress for 35 s, or for the time that it allows
+    /// a job if that is longer.
+    Stalled = 13,
 }
 impl QueuePartitionState {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4352,6 +4368,7 @@ impl QueuePartitionState {
             Self::LeaderMissing => "QUEUE_PARTITION_STATE_LEADER_MISSING",
             Self::BlockedByTransaction => "QUEUE_PARTITION_STATE_BLOCKED_BY_TRANSACTION",
             Self::Stuck => "QUEUE_PARTITION_STATE_STUCK",
+            Self::Stalled => "QUEUE_PARTITION_STATE_STALLED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4376,6 +4393,7 @@ impl QueuePartitionState {
                 Some(Self::BlockedByTransaction)
             }
             "QUEUE_PARTITION_STATE_STUCK" => Some(Self::Stuck),
+            "QUEUE_PARTITION_STATE_STALLED" => Some(Self::Stalled),
             _ => None,
         }
     }
@@ -4527,6 +4545,10 @@ pub struct KeptFilter {
     /// The offsets that were waiting when it was replaced, by partition.
     #[prost(btree_map = "uint32, message", tag = "2")]
     pub offsets: ::prost::alloc::collections::BTreeMap<u32, KeptOffsets>,
+    /// Whether the events at those offsets that do not match were discarded. They then stay so under
+    /// later filters, until a seek. Needs feature level 10.
+    #[prost(bool, tag = "3")]
+    pub discards: bool,
 }
 /// The offsets start \<= offset \< end.
 #[non_exhaustive]
@@ -7222,11 +7244,16 @@ pub struct PublishConditions {
     /// metadata has the "newest" epoch, or with UNKNOWN_FENCE if the partition has no such claim.
     #[prost(message, optional, tag = "2")]
     pub fence: ::core::option::Option<FenceClaim>,
-    /// Identifies the batch among the partition's last 50,000 keyed batches; 1 to 255 bytes. A repeat
-    /// is acknowledged as a duplicate, or fails with ID_REUSED if its record count differs. The key
-    /// replaces the batch's producer id, so the batch consumes no sequence number.
+    /// Identifies the batch among the partition's last 50,000 keyed batches, and those of its last two
+    /// minutes; 1 to 255 bytes. A repeat
+    /// is acknowledged as a duplicate, or fails with ID_REUSED if its record count or its fingerprint
+    /// differs. The key replaces the batch's producer id, so the batch consumes no sequence number.
     #[prost(string, optional, tag = "3")]
     pub idempotency_key: ::core::option::Option<::prost::alloc::string::String>,
+    /// A hash of the contents that the caller chose, from 1 to 2^30. With 0, in this batch or in the
+    /// original, the contents are not compared. It needs an idempotency key.
+    #[prost(uint32, tag = "4")]
+    pub fingerprint: u32,
 }
 /// A writer's claim of a fence in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

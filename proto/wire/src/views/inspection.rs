@@ -86,6 +86,9 @@ pub struct LossPreview {
     /// Whether everything was checked and counted.
     #[serde(rename = "complete")]
     pub is_complete: bool,
+    /// The ID of the topic or queue that would change; empty for a group or a new queue.
+    #[serde(skip)]
+    pub id: String,
 }
 
 #[doc(hidden)]
@@ -103,9 +106,9 @@ impl From<v1::GetAttentionResponse> for Attention {
 #[doc(hidden)]
 impl From<v1::PreviewLossResponse> for LossPreview {
     fn from(wire: v1::PreviewLossResponse) -> Self {
-        let v1::PreviewLossResponse { summary, events, losses, notes, is_complete } = wire;
+        let v1::PreviewLossResponse { summary, events, losses, notes, is_complete, id } = wire;
         let losses = losses.into_iter().map(finding).collect();
-        Self { summary, events, losses, notes, is_complete }
+        Self { summary, events, losses, notes, is_complete, id }
     }
 }
 

@@ -19,7 +19,7 @@ pub struct TopicSummaryView {
 
 impl From<v1::TopicSummary> for TopicSummaryView {
     fn from(topic: v1::TopicSummary) -> Self {
-        let v1::TopicSummary { name, id, partitions, replication_factor, config } = topic;
+        let v1::TopicSummary { name, id, partitions, replication_factor, config, .. } = topic;
         Self { name, id, partitions, replication_factor, config }
     }
 }

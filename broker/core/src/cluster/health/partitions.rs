@@ -172,7 +172,7 @@ impl Survey {
     ) -> Vec<String> {
         let state = &self.viewpoint.state;
         let nodes = state.active().count();
-        let shortfalls = state.metadata.topic_shortfalls(state.internal_replication_factor);
+        let shortfalls = state.metadata.topic_shortfalls(state.default_replicas);
         for missing in &shortfalls {
             let (topic, desired) = (name(&missing.topic), missing.desired);
             if desired <= nodes {
@@ -219,7 +219,8 @@ impl Survey {
             let first = if nodes < FAULT_TOLERANT_REPLICAS { "add a node, then " } else { "" };
             let finding = Kind::TopicsFragile.of_cluster(format!(
                 "these topics cannot lose a node, because they have {why}: {}; {first}run \
-                 'broker-cli topic alter TOPIC --replication-factor {FAULT_TOLERANT_REPLICAS}'",
+                 'broker-cli topic alter TOPIC --replication-factor {FAULT_TOLERANT_REPLICAS}', or \
+                 confirm the current number with the same command",
                 names.join(", ")
             ));
             // Internal topics grow by themselves.
@@ -237,7 +238,11 @@ impl Survey {
         let state = &self.viewpoint.state;
         for topic in state.metadata.topics.values().filter(|_| state.nodes.len() > 1) {
             let fewest = topic.partitions.iter().map(|it| it.target_nodes().count()).min();
-            if let Some(fewest) = fewest.filter(|count| *count < FAULT_TOLERANT_REPLICAS) {
+            let is_confirmed =
+                state.metadata.follows_default_replicas.get(&topic.name) == Some(&false);
+            if let Some(fewest) =
+                fewest.filter(|count| *count < FAULT_TOLERANT_REPLICAS && !is_confirmed)
+            {
                 self.fragile_topics.entry(fewest).or_default().push(topic.name.clone());
             }
         }

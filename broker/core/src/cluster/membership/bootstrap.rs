@@ -25,7 +25,7 @@ use crate::error::BrokerError;
 
 /// The highest feature level that this version supports. A new cluster starts at the lowest level
 /// among its seeds.
-pub const FEATURE_LEVEL: u32 = 9;
+pub const FEATURE_LEVEL: u32 = 10;
 
 /// Maximum number of members to which a join request is sent, in turn.
 const JOIN_TARGETS_MAX: usize = 8;

@@ -31,7 +31,8 @@ impl Metadata {
             );
             return Err(Argument::TopicConfig.error(why));
         }
-        let settings = changed.queue_settings_for(change.set.keys().chain(&change.unset));
+        let settings =
+            changed.queue_settings_for(change.set.keys().chain(&change.unset), self.feature_level);
         let updated = self.queues.of_share_group(group).map(|queue| {
             let rejected =
                 |error| Argument::TopicConfig.error(format!("queue '{}': {error}", queue.name));
@@ -39,7 +40,7 @@ impl Metadata {
         });
         for mut queue in updated.collect::<Result<Vec<_>, _>>()? {
             update_users(&mut queue.dead_letter_users, change.dead_letter_users.as_ref());
-            self.queues.insert(queue);
+            self.store_queue(queue);
         }
         match changed.values.is_empty() {
             true => drop(self.group_configs.remove(group)),
@@ -54,7 +55,8 @@ impl Metadata {
         else {
             return Ok(queue);
         };
-        let mut queue = queue.updated(&config.queue_settings_for(config.values.keys()), &[])?;
+        let mut queue = queue
+            .updated(&config.queue_settings_for(config.values.keys(), self.feature_level), &[])?;
         if config.dead_letter_topic().is_some() {
             queue.dead_letter_users.clone_from(&config.dead_letter_users);
         }
@@ -82,6 +84,7 @@ pub(super) fn from_image(image: Vec<SetGroupConfig>) -> SharedMap<String, GroupC
 
 #[cfg(test)]
 mod tests {
+    use highwater_wire::feature_level;
     use highwater_wire::internal::metadata_command::Command;
     use highwater_wire::internal::{DeadLetterUsers, QueueImage, StoredPrincipal};
 
@@ -89,6 +92,7 @@ mod tests {
     use super::super::tests::{apply, create, machine};
     use super::*;
     use crate::cluster::settings::group_config::DEAD_LETTER_TOPIC;
+    use crate::cluster::settings::queue_settings::{OnFailure, QueueRetention};
     use crate::replica::StateMachine;
 
     const LIMIT: &str = "share.delivery.count.limit";
@@ -105,7 +109,7 @@ mod tests {
 
     fn queue(name: &str) -> Command {
         let (name, topic, topic_id) = (name.into(), "t".into(), "t-id".into());
-        let settings = GroupConfig::default_queue_settings();
+        let settings = GroupConfig::default_queue_settings(feature_level::SAFE_QUEUES - 1);
         Command::CreateQueue(QueueImage { name, topic, topic_id, settings, ..Default::default() })
     }
 
@@ -135,6 +139,33 @@ mod tests {
         assert_eq!(apply(&mut machine, 13, set("h", DEAD_LETTER_TOPIC, "t")).field, "config");
         machine.restore(13, &machine.image()).unwrap();
         assert_eq!(machine.state.group_configs.get("h").cloned(), before);
+    }
+
+    #[test]
+    fn existing_queues_adopt_the_safe_defaults_unless_their_group_names_the_key() {
+        let mut machine = machine();
+        let uncommitted = set("h", "share.isolation.level", "read_uncommitted");
+        for (index, command) in
+            (6..).zip([create("t", "t-id", &[1]), queue("g:t"), uncommitted, queue("h:t")])
+        {
+            assert_eq!(apply(&mut machine, index, command).reason, "");
+        }
+        let settings = |machine: &MetadataMachine, name| {
+            let settings = &machine.state.queues.get(name).unwrap().settings;
+            (settings.retention, settings.on_failure, settings.is_uncommitted)
+        };
+        assert_eq!(settings(&machine, "g:t"), (QueueRetention::Topic, OnFailure::Drop, true));
+        machine.state.feature_level = feature_level::SAFE_QUEUES;
+        machine.state.adopt_safe_queue_defaults();
+        machine.restore(9, &machine.image()).unwrap();
+        assert_eq!(
+            settings(&machine, "g:t"),
+            (QueueRetention::Hold, OnFailure::DropRejected, false)
+        );
+        assert_eq!(
+            settings(&machine, "h:t"),
+            (QueueRetention::Hold, OnFailure::DropRejected, true)
+        );
     }
 
     #[test]

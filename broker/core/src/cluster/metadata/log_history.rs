@@ -72,11 +72,7 @@ impl LogHistory {
 
     /// Returns the gaps that any recovery after `recovery_epoch` has left in a partition, and whether
     /// those are all.
-    pub(crate) fn gaps_since(
-        &self,
-        raft_group: GroupId,
-        recovery_epoch: u64,
-    ) -> (Vec<LostOffsets>, bool) {
+    pub fn gaps_since(&self, raft_group: GroupId, recovery_epoch: u64) -> (Vec<LostOffsets>, bool) {
         let all = self.recoveries.get(&raft_group).into_iter().flatten();
         let mut later = all.filter(|recovery| recovery.leader_epoch > recovery_epoch);
         let gaps = later.clone().flat_map(|recovery| &recovery.gaps).copied().collect();

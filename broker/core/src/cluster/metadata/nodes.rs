@@ -110,7 +110,11 @@ impl Metadata {
             Arc::make_mut(&mut self.log_history).begin(self.next_producer_id);
             self.epoch_floors.assume_unknown_deletions();
         }
-        self.feature_level = self.feature_level.max(raise.to);
+        let before = self.feature_level;
+        self.feature_level = before.max(raise.to);
+        if before < feature_level::SAFE_QUEUES && raise.to >= feature_level::SAFE_QUEUES {
+            self.adopt_safe_queue_defaults();
+        }
         MetadataOutcome::default()
     }
 

@@ -5,6 +5,7 @@ use highwater_wire::internal::{DeleteQueue, MetadataOutcome, QueueImage, UpdateQ
 use super::{Metadata, outcome, unknown_topic};
 use crate::access::dead_letters::update_users;
 use crate::cluster::settings::queue_settings::committed_settings;
+use crate::cluster::view::queues::QueueCatalog;
 use crate::cluster::view::queues::{QueueId, QueueView};
 use crate::error::{BrokerError, QueueErrorKind};
 
@@ -27,7 +28,7 @@ impl Metadata {
             return Err(QueueErrorKind::exists(&existing.name, &existing.topic));
         }
         self.queues.check_room(&image.topic_id)?;
-        self.queues.insert(self.with_group_config(QueueView::new(image)?)?);
+        self.store_queue(self.with_group_config(QueueView::new(image, self.feature_level)?)?);
         Ok(())
     }
 
@@ -38,13 +39,13 @@ impl Metadata {
         let updated = queue.and_then(|queue| queue.updated_keeping(&set, &update.unset, kept));
         outcome(updated.map(|mut queue| {
             update_users(&mut queue.dead_letter_users, update.dead_letter_users.as_ref());
-            self.queues.insert(queue);
+            self.store_queue(queue);
         }))
     }
 
     pub(super) fn delete_queue(&mut self, delete: &DeleteQueue) -> MetadataOutcome {
         let found = self.queue(&delete.name, delete.id).map(drop);
-        outcome(found.map(|()| self.queues.remove(&delete.name)))
+        outcome(found.map(|()| self.remove_queue(&delete.name)))
     }
 
     /// Removes the share groups' queues of a deleted topic, so that the groups start again on a new
@@ -52,7 +53,40 @@ impl Metadata {
     pub(super) fn delete_share_queues(&mut self, topic_id: &str) {
         let mut queues = self.queues.of_topic(topic_id).to_vec();
         queues.retain(|queue| queue.share_group().is_some());
-        queues.iter().for_each(|queue| self.queues.remove(&queue.name));
+        queues.iter().for_each(|queue| self.remove_queue(&queue.name));
+    }
+
+    /// Adds a queue, or replaces the one with its name.
+    pub(super) fn store_queue(&mut self, queue: QueueView) {
+        self.remove_queue(&queue.name);
+        self.touch_letter_topic(&queue);
+        self.queues.insert(queue);
+    }
+
+    fn remove_queue(&mut self, name: &str) {
+        let Some(queue) = self.queues.get(name).cloned() else { return };
+        self.touch_letter_topic(&queue);
+        self.queues.remove(name);
+    }
+
+    /// Marks the queue's dead-letter topic as changed, because its replicas' settings depend on
+    /// whether it has writers.
+    fn touch_letter_topic(&mut self, queue: &QueueView) {
+        if let Some(target) = queue.settings.dead_letter_target() {
+            self.topics.config_mut(target);
+        }
+    }
+
+    /// Gives the existing queues the defaults of `feature_level::SAFE_QUEUES`.
+    pub(super) fn adopt_safe_queue_defaults(&mut self) {
+        self.queues = QueueCatalog::from_image(self.queues.to_image(), self.feature_level);
+        for queue in Vec::from_iter(self.queues.values().cloned()) {
+            let Some(group) = queue.share_group() else { continue };
+            let config = self.group_configs.get(group).cloned().unwrap_or_default();
+            if let Ok(updated) = queue.updated(&config.safer_settings(&queue.settings), &[]) {
+                self.store_queue(updated);
+            }
+        }
     }
 
     fn queue(&self, name: &str, id: QueueId) -> Result<&QueueView, BrokerError> {

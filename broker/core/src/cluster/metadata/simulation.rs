@@ -379,6 +379,7 @@ impl Subject for Clients {
             }
             Command::CreateTopic(_) => "topics created",
             Command::RejectTopic(_) => "topics rejected",
+            Command::ConfirmReplicas(_) => "replication factors confirmed",
             Command::CreateQueue(_) => "queues created",
             Command::UpdateQueue(_) => "queues changed",
             Command::DeleteQueue(_) => "queues deleted",

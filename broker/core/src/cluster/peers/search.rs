@@ -90,6 +90,7 @@ impl Node {
             cluster_id: self.inner.membership.cluster_id(),
             member: Some(self.own_member()),
             boot_counter: self.inner.runs.report().boot_counter,
+            claimed_node_id: 0,
         }
     }
 

@@ -1,14 +1,15 @@
 //! How many replicas each partition should have (ADR 65).
 //!
-//! That is usually the number it has. An internal topic follows the size of the cluster, and a
-//! recovered partition regains the replicas that it had. The membership controller adds them.
+//! That is usually the number it has. An internal topic, and one that was created without a
+//! replication factor, follow the size of the cluster. A recovered partition regains the replicas
+//! that it had. The membership controller adds them.
 //!
 //! No command's outcome depends on the stored counts, so older nodes can safely ignore them.
 
 use highwater_wire::internal::ReassignPartition;
 
 use crate::cluster::metadata::Metadata;
-use crate::cluster::node::Node;
+use crate::cluster::node::{DefaultReplicas, Node};
 use crate::cluster::view::{PartitionView, TopicView};
 use crate::internal_topics::{INTERNAL_TOPICS, is_internal};
 
@@ -33,6 +34,14 @@ impl Metadata {
     pub(crate) fn record_desired_replicas(&mut self, reassign: &ReassignPartition) {
         let raft_group = reassign.group_id;
         let requested = Some(reassign.desired_replicas).filter(|count| *count > 0);
+        // Only an operator's move has both a cause and a count.
+        if requested.is_some()
+            && reassign.cause.is_some()
+            && let Some((topic, ..)) = self.topics.locate(raft_group)
+            && self.follows_default(topic)
+        {
+            self.follows_default_replicas.insert(topic.name.clone(), false);
+        }
         let Some(desired) = requested.or(self.desired_replicas.get(&raft_group).copied()) else {
             return;
         };
@@ -43,6 +52,10 @@ impl Metadata {
         } else {
             self.desired_replicas.remove(&raft_group);
         }
+    }
+
+    fn follows_default(&self, topic: &TopicView) -> bool {
+        self.follows_default_replicas.get(&topic.name) == Some(&true)
     }
 
     /// Returns internal topics to the configured count, because a lower one was chosen for a
@@ -57,34 +70,51 @@ impl Metadata {
 
     /// Returns the number of replicas that a partition grows to, given enough nodes; 0 if it does
     /// not grow.
-    pub(crate) fn replicas_min(&self, partition: &PartitionView, internal_factor: u32) -> usize {
+    pub(crate) fn replicas_min(
+        &self,
+        partition: &PartitionView,
+        defaults: DefaultReplicas,
+    ) -> usize {
         let topic = self.topics.locate(partition.group);
-        let default =
-            topic.is_some_and(|(it, ..)| is_internal(&it.name)).then_some(internal_factor);
-        self.desired_replicas.get(&partition.group).copied().or(default).unwrap_or(0) as usize
+        let stored = self.desired_replicas.get(&partition.group).copied();
+        let replicas = match topic {
+            Some((topic, ..)) if is_internal(&topic.name) => stored.or(Some(defaults.internal)),
+            Some((topic, ..)) if self.follows_default(topic) => stored.max(Some(defaults.topics)),
+            _ => stored,
+        };
+        replicas.unwrap_or(0) as usize
     }
 
     /// Returns the partitions that lack replicas, those of internal topics first.
-    pub(crate) fn shortfalls(&self, internal_factor: u32) -> impl Iterator<Item = Shortfall<'_>> {
+    pub(crate) fn shortfalls(
+        &self,
+        defaults: DefaultReplicas,
+    ) -> impl Iterator<Item = Shortfall<'_>> {
         let nodes = self.active_nodes().count();
         let internal = INTERNAL_TOPICS.iter().filter_map(|name| self.topics.get(name));
-        let internal = internal.flat_map(move |topic| {
+        let following = self.follows_default_replicas.iter().filter(|(_, follows)| *follows);
+        let following = following.filter_map(|(name, _)| self.topics.get(name));
+        let growing = internal.chain(following).flat_map(move |topic| {
             topic.partitions.iter().map(move |partition| {
-                let desired = self.replicas_min(partition, internal_factor).min(nodes);
+                let desired = self.replicas_min(partition, defaults).min(nodes);
                 Shortfall { topic, partition, desired }
             })
         });
         let recovered = self.desired_replicas.iter().filter_map(|&(raft_group, desired)| {
             let (topic, _, partition) = self.topics.locate(raft_group)?;
             let desired = desired as usize;
-            (!is_internal(&topic.name)).then_some(Shortfall { topic, partition, desired })
+            (!is_internal(&topic.name) && !self.follows_default(topic)).then_some(Shortfall {
+                topic,
+                partition,
+                desired,
+            })
         });
-        internal.chain(recovered).filter(|it| it.partition.target_nodes().count() < it.desired)
+        growing.chain(recovered).filter(|it| it.partition.target_nodes().count() < it.desired)
     }
 
     /// Sums up [`Self::shortfalls`] by topic, sorted by name.
-    pub(crate) fn topic_shortfalls(&self, internal_factor: u32) -> Vec<TopicShortfall> {
-        let mut all: Vec<_> = self.shortfalls(internal_factor).collect();
+    pub(crate) fn topic_shortfalls(&self, defaults: DefaultReplicas) -> Vec<TopicShortfall> {
+        let mut all: Vec<_> = self.shortfalls(defaults).collect();
         all.sort_by(|a, b| a.topic.name.cmp(&b.topic.name).then(b.desired.cmp(&a.desired)));
         let summarize = |of_topic: &[Shortfall<'_>]| TopicShortfall {
             topic: of_topic[0].topic.name.clone(),
@@ -99,7 +129,7 @@ impl Node {
     /// Returns the topics with replicas that are not assigned to a node yet, sorted by name.
     #[doc(hidden)]
     pub fn topics_missing_replicas(&self) -> Vec<TopicShortfall> {
-        self.metadata().topic_shortfalls(self.inner.internal_replication_factor)
+        self.metadata().topic_shortfalls(self.inner.default_replicas)
     }
 }
 

@@ -119,7 +119,7 @@ impl ClusterState {
     pub(crate) fn needs_repair(&self, lost: &BTreeSet<NodeId>) -> bool {
         !lost.is_empty()
             || self.nodes.iter().any(|node| node.is_leaving && self.is_assigned(node.id))
-            || self.metadata.shortfalls(self.internal_replication_factor).next().is_some()
+            || self.metadata.shortfalls(self.default_replicas).next().is_some()
             || self
                 .moving()
                 .any(|it| self.stranded_on(it).next().is_some() || self.has_returned(it))
@@ -127,7 +127,7 @@ impl ClusterState {
 
     /// Plans the repairs, which replace the `lost` nodes too, and then the moves of a `balancer`.
     pub(crate) fn plan(&self, lost: &BTreeSet<NodeId>, balancer: Option<Balancer>) -> Plan {
-        let shortfalls = self.metadata.shortfalls(self.internal_replication_factor);
+        let shortfalls = self.metadata.shortfalls(self.default_replicas);
         let desired: HashMap<GroupId, usize> =
             shortfalls.map(|it| (it.partition.group, it.desired)).collect();
         let leaving = self.nodes.iter().filter(|node| node.is_leaving).map(|node| node.id);

@@ -3,6 +3,7 @@
 //! Both only commit new targets. `reassignment` moves the data.
 
 use futures::{StreamExt, TryStreamExt, stream};
+use highwater_wire::feature_level;
 use highwater_wire::internal::ReassignPartition;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::v1::MoveReason;
@@ -16,6 +17,7 @@ use crate::cluster::topic_config;
 use crate::cluster::view::{PartitionView, TopicView};
 use crate::error::{Argument, BrokerError};
 use crate::findings::format_list;
+use crate::internal_topics::is_internal;
 
 /// The fewest replicas that keep a majority without one of them.
 pub const FAULT_TOLERANT_REPLICAS: usize = 3;
@@ -170,6 +172,9 @@ impl Node {
         let count = changes.len();
         if validate_only {
             return Ok(count);
+        }
+        if self.feature_level() >= feature_level::DEFAULT_REPLICAS && !is_internal(name) {
+            self.propose_command(command(Command::ConfirmReplicas(name.to_owned()))).await?;
         }
         // A topic reports the factor of its first partition. Changing that one last keeps an
         // interrupted change visible.

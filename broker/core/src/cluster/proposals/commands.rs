@@ -23,10 +23,11 @@ use crate::cluster::settings::names::check_topic_name;
 use crate::cluster::settings::queue_settings::QueueSettings;
 use crate::cluster::settings::topic_patterns::has_exclusion;
 use crate::cluster::view::TopicView;
-use crate::cluster::{GroupId, METADATA_GROUP, NodeId, QueueOrder};
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::{
     Argument, BrokerError, CapacityLimit, MirrorErrorKind, QueueErrorKind, check_feature_level,
 };
+use crate::internal_topics::is_internal;
 use crate::open_files;
 
 /// Timeout for a new topic's leader elections. The topic is created even if they time out.
@@ -243,6 +244,10 @@ impl Node {
         assignment: Vec<Vec<NodeId>>,
     ) -> Result<internal::CreateTopic, BrokerError> {
         let partitions = partitions.max(1);
+        let follows_default_replicas = replication_factor == 0
+            && assignment.is_empty()
+            && !is_internal(name)
+            && self.feature_level() >= feature_level::DEFAULT_REPLICAS;
         let replication_factor = self.check_new_topic(name, partitions, replication_factor)?;
         let placements =
             self.cluster_state().place(&[], partitions as usize, replication_factor, &assignment);
@@ -251,6 +256,7 @@ impl Node {
             name: name.to_owned(),
             id: uuid::Uuid::new_v4().to_string(),
             placements,
+            follows_default_replicas,
             ..Default::default()
         })
     }
@@ -304,14 +310,7 @@ impl Node {
             return Ok(Arc::clone(topic));
         };
         self.propose_command(command(Command::AddPartitions(add))).await?;
-        let queues = view.queues.of_topic(&topic.id);
-        for queue in queues.iter().filter(|queue| queue.settings.order != QueueOrder::None) {
-            tracing::warn!(
-                topic = name,
-                queue = queue.name,
-                "with more partitions, the queue can deliver a key's events out of order"
-            );
-        }
+
         self.wait_for_leaders(name).await
     }
 
@@ -468,6 +467,8 @@ pub fn check_partitions(topic: &TopicView, requested: u32) -> Result<u32, Broker
 pub(super) fn needed_level(command: &Command) -> u32 {
     match command {
         Command::NodeStarted(started) if started.is_restored => feature_level::RUNS,
+        Command::CreateTopic(it) if it.follows_default_replicas => feature_level::DEFAULT_REPLICAS,
+        Command::ConfirmReplicas(_) => feature_level::DEFAULT_REPLICAS,
         Command::CreateTopic(_)
         | Command::UpdateTopic(_)
         | Command::DeleteTopic(_)
@@ -508,6 +509,13 @@ pub(super) fn needed_level(command: &Command) -> u32 {
         Command::CreateMirror(_) | Command::FailMirroredTopic(_) => feature_level::MIRRORS,
         Command::RecordRemoteUrl(_) | Command::ForgetRemoteTopic(_) => feature_level::TIERING,
         Command::ChangeRemoteOwnership(_) => feature_level::OWNERSHIP,
+        Command::CreateQueue(it) if it.kept_filters.iter().any(|it| it.discards) => {
+            feature_level::SAFE_QUEUES
+        }
+        Command::UpdateQueue(internal::UpdateQueue {
+            kept: Some(internal::update_queue::Kept::Replace(list)),
+            ..
+        }) if list.filters.iter().any(|it| it.discards) => feature_level::SAFE_QUEUES,
         Command::CreateQueue(it) if !it.kept_filters.is_empty() => feature_level::KEPT_FILTERS,
         Command::UpdateQueue(it) if it.kept.is_some() => feature_level::KEPT_FILTERS,
         Command::CreateQueue(it) if it.settings.contains_key(QueueSettings::FILTER) => {
@@ -550,6 +558,7 @@ pub(super) fn outcome_to_result(
         Some(Command::UpdateTopic(update)) => update.name.clone(),
         Some(Command::DeleteTopic(delete)) => delete.name.clone(),
         Some(Command::AddPartitions(add)) => add.name.clone(),
+        Some(Command::ConfirmReplicas(name)) => name.clone(),
         Some(Command::CreateQueue(create)) => create.topic.clone(),
         _ => String::new(),
     };

@@ -14,6 +14,7 @@ use highwater_wire::typed::{excerpt, suggestion};
 
 use super::cluster_config::check_key_level;
 use super::names::check_topic_name;
+use super::queue_settings::{OnFailure, QueueSettings};
 use crate::access::dead_letters::update_users;
 use crate::cluster::topic_config::{Setting, ValueKind};
 use crate::error::{Argument, BrokerError};
@@ -83,7 +84,7 @@ static KEYS: [Key; 11] = [
         name: DEAD_LETTER_TOPIC,
         default: "",
         kind: Kind::Topic,
-        description: "Topic for rejected events and those without deliveries left; if empty, they are dropped.",
+        description: "Topic for rejected events and those without deliveries left; if empty, the former are dropped, and the latter are stuck.",
     },
     Key {
         name: OFFSET_RESET,
@@ -105,7 +106,7 @@ static KEYS: [Key; 11] = [
     },
     Key {
         name: ISOLATION_LEVEL,
-        default: READ_UNCOMMITTED,
+        default: READ_COMMITTED,
         kind: Kind::Isolation,
         description: "Whether events of open and aborted transactions are delivered.",
     },
@@ -291,6 +292,16 @@ impl GroupConfig {
         self.values.get(name).map(String::as_str).or_else(default).unwrap_or_default()
     }
 
+    /// Like [`Self::value`], with the defaults of a cluster at `level`.
+    fn value_at(&self, name: &str, level: u32) -> &str {
+        let has_old_default = name == ISOLATION_LEVEL && level < feature_level::SAFE_QUEUES;
+        if has_old_default && !self.values.contains_key(name) {
+            READ_UNCOMMITTED
+        } else {
+            self.value(name)
+        }
+    }
+
     fn millis(&self, name: &str) -> Duration {
         Duration::from_millis(self.value(name).parse().unwrap_or_default())
     }
@@ -338,8 +349,8 @@ impl GroupConfig {
 
     /// Returns the settings with which a group creates a queue. The metadata group adds the keys that
     /// are set at that moment, so that it misses no concurrent change.
-    pub fn default_queue_settings() -> BTreeMap<String, String> {
-        let mut settings = Self::default().queue_settings_for(Self::key_names());
+    pub fn default_queue_settings(level: u32) -> BTreeMap<String, String> {
+        let mut settings = Self::default().queue_settings_for(Self::key_names(), level);
         settings.insert("backoff".to_owned(), "0s".to_owned());
         settings
     }
@@ -348,18 +359,22 @@ impl GroupConfig {
     pub fn queue_settings_for(
         &self,
         keys: impl Iterator<Item = impl AsRef<str>>,
+        level: u32,
     ) -> BTreeMap<String, String> {
         let mut settings = BTreeMap::new();
         let mut set = |name: &str, value: &str| settings.insert(name.to_owned(), value.to_owned());
         for key in keys {
-            let value = self.value(key.as_ref());
+            let value = self.value_at(key.as_ref(), level);
             match key.as_ref() {
                 LOCK_DURATION => set("lock", &format!("{}ms", self.lock().as_millis())),
                 DELIVERY_LIMIT => set("max_deliveries", value),
                 RECORD_LOCKS => set("unacked_max", value),
                 ISOLATION_LEVEL if value == READ_COMMITTED => set("isolation", "committed"),
                 ISOLATION_LEVEL => set("isolation", "uncommitted"),
-                DEAD_LETTER_TOPIC if value.is_empty() => set("on_failure", "drop"),
+                DEAD_LETTER_TOPIC if value.is_empty() && level < feature_level::SAFE_QUEUES => {
+                    set("on_failure", "drop")
+                }
+                DEAD_LETTER_TOPIC if value.is_empty() => set("on_failure", "drop-rejected"),
                 DEAD_LETTER_TOPIC => {
                     set("on_failure", "dead-letter");
                     set("dead_letter_topic", value)
@@ -370,8 +385,17 @@ impl GroupConfig {
         settings
     }
 
+    /// Returns the changes to a queue of this group that was created below
+    /// `feature_level::SAFE_QUEUES`.
+    pub(crate) fn safer_settings(&self, queue: &QueueSettings) -> BTreeMap<String, String> {
+        let isolation = (!self.values.contains_key(ISOLATION_LEVEL)).then_some(ISOLATION_LEVEL);
+        let drops = queue.on_failure == OnFailure::Drop && self.dead_letter_topic().is_none();
+        let keys = isolation.into_iter().chain(drops.then_some(DEAD_LETTER_TOPIC));
+        self.queue_settings_for(keys, feature_level::SAFE_QUEUES)
+    }
+
     /// Returns every key with its value, as reported to Kafka clients.
-    pub fn settings(&self, default_consumer_timeout: Duration) -> Vec<Setting> {
+    pub fn settings(&self, default_consumer_timeout: Duration, level: u32) -> Vec<Setting> {
         let timeout = self.consumer_timeout(default_consumer_timeout);
         let setting = |key: &Key| Setting {
             name: key.name.to_owned(),
@@ -379,7 +403,7 @@ impl GroupConfig {
                 CONSUMER_INTERVAL => self.consumer_interval(timeout).as_millis().to_string(),
                 CONSUMER_TIMEOUT => timeout.as_millis().to_string(),
                 COPY_RECORDS => self.copies_records().to_string(),
-                name => self.value(name).to_owned(),
+                name => self.value_at(name, level).to_owned(),
             },
             default: None,
             is_set: self.values.contains_key(key.name),

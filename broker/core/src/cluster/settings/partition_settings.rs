@@ -1,14 +1,13 @@
 //! Derives the settings of replicas from their topic's configuration.
 
-use tokio::sync::mpsc;
-
-use crate::cluster::QueueRetention;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
 use crate::cluster::topic_config::{self, TopicConfig};
 use crate::cluster::view::TopicView;
 use crate::internal_topics::is_internal;
 use crate::replica::{CompactionTriggers, ConfirmedSettings, PartitionSettings, SettingsRequest};
+
+use tokio::sync::mpsc;
 
 /// Returns the settings of a topic's replicas.
 pub(crate) fn partition_settings(metadata: &Metadata, topic: &TopicView) -> PartitionSettings {
@@ -26,6 +25,7 @@ pub(crate) fn partition_settings(metadata: &Metadata, topic: &TopicView) -> Part
         compact: config.compact,
         delete_retention_ms: signed(config.delete_retention_ms),
         min_compaction_lag_ms: signed(config.min_compaction_lag_ms),
+        has_dead_letters: metadata.queues.receives_dead_letters(topic),
     }
 }
 
@@ -72,8 +72,7 @@ impl Node {
                     && let Some((topic, ..)) = metadata.topics.locate(group)
                 {
                     let queues = metadata.queues.of_topic(&topic.id).iter();
-                    let holding =
-                        queues.filter(|it| it.settings.retention != QueueRetention::Topic);
+                    let holding = queues.filter(|queue| queue.holds_topic());
                     let holding_queues = holding.map(|queue| queue.id).collect();
                     let settings = partition_settings(&metadata, topic);
                     // The compactor may have stopped.

@@ -42,6 +42,8 @@ pub enum OnFailure {
     Keep,
     /// It counts as acknowledged.
     Drop,
+    /// A rejected message counts as acknowledged, and any other is stuck.
+    DropRejected,
 }
 
 /// How a queue affects its topic's retention.
@@ -49,7 +51,7 @@ pub enum OnFailure {
 pub enum QueueRetention {
     /// Not at all: unfinished messages expire.
     Topic,
-    /// Unfinished messages are not compacted, and kept for up to twice the topic's retention.
+    /// Unfinished messages are kept from age and compaction, up to twice the topic's size limit.
     Hold,
     /// Unfinished messages are kept. Segments are deleted once all queues have passed them.
     Acknowledged,
@@ -59,8 +61,12 @@ type Choices<T> = &'static [(&'static str, T)];
 
 const ORDERS: Choices<QueueOrder> =
     &[("none", QueueOrder::None), ("key", QueueOrder::Key), ("partition", QueueOrder::Partition)];
-const FAILURE_ACTIONS: Choices<OnFailure> =
-    &[("dead-letter", OnFailure::DeadLetter), ("keep", OnFailure::Keep), ("drop", OnFailure::Drop)];
+const FAILURE_ACTIONS: Choices<OnFailure> = &[
+    ("dead-letter", OnFailure::DeadLetter),
+    ("keep", OnFailure::Keep),
+    ("drop", OnFailure::Drop),
+    ("drop-rejected", OnFailure::DropRejected),
+];
 const RETENTIONS: Choices<QueueRetention> = &[
     ("topic", QueueRetention::Topic),
     ("hold", QueueRetention::Hold),
@@ -105,7 +111,7 @@ impl QueueSettings {
             unacked_max: *UNACKED.end(),
             on_failure: OnFailure::DeadLetter,
             dead_letter_topic: default_dead_letter_topic(queue),
-            retention: QueueRetention::Topic,
+            retention: QueueRetention::Hold,
             is_uncommitted: false,
             is_paused: false,
         }

@@ -14,6 +14,7 @@ use highwater_wire::internal::{
 use super::world::{INTERNAL_REPLICAS, member};
 use crate::cluster::membership::controller::plan::{MoveQueue, Occasion};
 use crate::cluster::metadata::Metadata;
+use crate::cluster::node::DefaultReplicas;
 use crate::cluster::placement::ClusterState;
 use crate::cluster::placement::loads::Loads;
 use crate::cluster::placement::moves::Move;
@@ -53,7 +54,7 @@ fn state_of(cluster: &Cluster) -> ClusterState {
         now_ms: 0,
         is_upgrading: false,
         policy: BalancePolicy::default(),
-        internal_replication_factor: INTERNAL_REPLICAS,
+        default_replicas: DefaultReplicas { internal: INTERNAL_REPLICAS, topics: 3 },
     };
     for (number, topic) in cluster.topics.iter().enumerate() {
         let placements =

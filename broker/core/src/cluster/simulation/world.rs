@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use super::logs::Log;
 use super::machines::{Defect, KAFKA_LISTENER, Machine, Machines};
 use crate::cluster::metadata::{Metadata, MetadataMachine};
+use crate::cluster::node::DefaultReplicas;
 use crate::cluster::placement::ClusterState;
 use crate::cluster::placement::loads::Loads;
 use crate::cluster::{BalancePolicy, GroupId, NodeId, PartitionView, command};
@@ -256,7 +257,7 @@ impl World {
             now_ms: self.now_ms(),
             is_upgrading: self.is_upgrading,
             policy: self.policy,
-            internal_replication_factor: INTERNAL_REPLICAS,
+            default_replicas: DefaultReplicas { internal: INTERNAL_REPLICAS, topics: 3 },
         }
     }
 

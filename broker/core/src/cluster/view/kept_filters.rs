@@ -3,6 +3,9 @@
 //! An event is a message if it matches the queue's filter, or a kept filter whose offsets include
 //! it. A change that keeps messages adds the replaced filter for all unfinished offsets, and removes
 //! only entries that no unfinished offset needs. So every unfinished message stays one.
+//!
+//! A change that discards messages adds the new filter as one that *discards*: at its offsets, an event
+//! must match it too. Otherwise a later, wider filter would bring the events back.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,6 +23,7 @@ struct KeptFilter {
     filter: Option<DeliveryFilter>,
     /// By partition. Neither the map nor a range is empty.
     offsets: BTreeMap<u32, Range<u64>>,
+    discards: bool,
 }
 
 /// A queue's kept filters, oldest first.
@@ -42,19 +46,56 @@ impl KeptFilters {
         if old == new {
             return Ok(self.clone());
         }
-        if new.is_none() {
-            return Ok(Self::default());
-        }
         let mut kept = self.0.clone();
-        kept.push(KeptFilter { filter: old.cloned(), offsets: waiting.clone() });
+        kept.push(KeptFilter { filter: old.cloned(), offsets: waiting.clone(), discards: false });
+        // The new filter applies to every offset, so its own entry would add nothing.
+        kept.retain(|entry| entry.discards || (new.is_some() && entry.filter.as_ref() != new));
+        Self::still_needed(kept, waiting)
+    }
+
+    /// Returns the kept filters after the `waiting` messages that `new` does not match were discarded.
+    pub fn after_discard(
+        &self,
+        new: Option<&DeliveryFilter>,
+        waiting: &BTreeMap<u32, Range<u64>>,
+    ) -> Result<Self, BrokerError> {
+        let mut kept = self.0.clone();
+        kept.retain(|entry| entry.discards && entry.filter.as_ref() != new);
+        if new.is_some() {
+            kept.push(KeptFilter {
+                filter: new.cloned(),
+                offsets: waiting.clone(),
+                discards: true,
+            });
+        }
+        Self::still_needed(kept, waiting)
+    }
+
+    /// Returns the kept filters after a seek, which brings discarded events back.
+    pub fn after_seek(&self, only_partition: Option<u32>) -> Self {
+        let mut kept = self.0.clone();
+        for entry in kept.iter_mut().filter(|entry| entry.discards) {
+            entry.offsets.retain(|partition, _| only_partition.is_some_and(|it| it != *partition));
+        }
+        kept.retain(|entry| !entry.offsets.is_empty());
+        Self(kept)
+    }
+
+    pub fn has_discarded(&self) -> bool {
+        self.0.iter().any(|entry| entry.discards)
+    }
+
+    fn still_needed(
+        mut kept: Vec<KeptFilter>,
+        waiting: &BTreeMap<u32, Range<u64>>,
+    ) -> Result<Self, BrokerError> {
         for entry in &mut kept {
             entry.offsets.retain(|partition, range| {
                 let first_unfinished = waiting.get(partition).map_or(0, |it| it.start);
                 range.start.max(first_unfinished) < range.end
             });
         }
-        // The new filter applies to every offset, so its own entry would add nothing.
-        kept.retain(|entry| !entry.offsets.is_empty() && entry.filter.as_ref() != new);
+        kept.retain(|entry| !entry.offsets.is_empty());
         Self::within_limit(kept)
     }
 
@@ -71,7 +112,10 @@ impl KeptFilters {
     pub fn in_partition(&self, partition: u32) -> KeptRanges {
         let range =
             |it: &KeptFilter| Some((it.offsets.get(&partition)?.clone(), it.filter.clone()));
-        KeptRanges(self.0.iter().filter_map(range).collect())
+        let ranges = |discards| {
+            self.0.iter().filter(|it| it.discards == discards).filter_map(range).collect()
+        };
+        KeptRanges { keeping: ranges(false), discarding: ranges(true) }
     }
 
     /// Validates filters from a request or a command.
@@ -83,7 +127,7 @@ impl KeptFilters {
             let mut offsets = Self::offsets_from_wire(&wire.offsets)?;
             offsets.retain(|_, range| !range.is_empty());
             if !offsets.is_empty() {
-                kept.push(KeptFilter { filter, offsets });
+                kept.push(KeptFilter { filter, offsets, discards: wire.discards });
             }
         }
         Self::within_limit(kept)
@@ -94,6 +138,7 @@ impl KeptFilters {
             let mut wire = v1::KeptFilter::default();
             kept.filter.as_ref().map_or("", DeliveryFilter::as_str).clone_into(&mut wire.filter);
             wire.offsets = Self::offsets_to_wire(&kept.offsets);
+            wire.discards = kept.discards;
             wire
         };
         self.0.iter().map(to_wire).collect()
@@ -128,7 +173,12 @@ fn invalid(why: String) -> BrokerError {
 
 /// The kept filters of one partition, with their offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KeptRanges(Vec<(Range<u64>, Option<DeliveryFilter>)>);
+pub struct KeptRanges {
+    keeping: Vec<FilteredRange>,
+    discarding: Vec<FilteredRange>,
+}
+
+type FilteredRange = (Range<u64>, Option<DeliveryFilter>);
 
 impl KeptRanges {
     /// Returns whether the event at `offset` is a message of a queue whose filter is `current`.
@@ -139,13 +189,23 @@ impl KeptRanges {
         offset: u64,
         matches: impl Fn(&DeliveryFilter) -> bool,
     ) -> bool {
-        let mut kept = self.0.iter().filter(|(offsets, _)| offsets.contains(&offset));
-        current.is_none_or(&matches) || kept.any(|(_, filter)| filter.as_ref().is_none_or(&matches))
+        let applies = |(offsets, _): &&FilteredRange| offsets.contains(&offset);
+        let admits = |(_, filter): &FilteredRange| filter.as_ref().is_none_or(&matches);
+        self.discarding.iter().filter(applies).all(admits)
+            && (current.is_none_or(&matches) || self.keeping.iter().filter(applies).any(admits))
+    }
+
+    /// Returns whether some events are not messages of a queue whose filter is `current`.
+    pub fn filters(&self, current: Option<&DeliveryFilter>) -> bool {
+        current.is_some() || !self.discarding.is_empty()
     }
 
     /// Returns the offsets in which every event is a message, because the queue had no filter.
     pub fn unfiltered(&self) -> impl Iterator<Item = Range<u64>> + '_ {
-        self.0.iter().filter(|(_, filter)| filter.is_none()).map(|(offsets, _)| offsets.clone())
+        self.keeping
+            .iter()
+            .filter(|(_, filter)| filter.is_none() && self.discarding.is_empty())
+            .map(|(offsets, _)| offsets.clone())
     }
 }
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_wire::dead_letter::is_dead_letter_topic;
+use highwater_wire::feature_level::SAFE_QUEUES;
 use highwater_wire::internal::update_queue::Kept;
 use highwater_wire::internal::{DeadLetterUsers, QueueImage};
 use highwater_wire::typed::excerpt;
@@ -12,6 +14,9 @@ use super::kept_filters::KeptFilters;
 use crate::access::dead_letters::DeadLetterFlow;
 use crate::cluster::settings::names::{ILLEGAL_CHARACTER_MESSAGE, is_legal};
 use crate::cluster::settings::queue_settings::QueueSettings;
+use crate::cluster::topic_config::ACCEPTS_DEAD_LETTERS;
+use crate::cluster::{OnFailure, QueueRetention, TopicView};
+use crate::error::check_feature_level;
 use crate::error::{BrokerError, CapacityLimit};
 use crate::shared_map::SharedMap;
 
@@ -52,17 +57,26 @@ pub struct QueueView {
     start_offsets: BTreeMap<u32, i64>,
     /// The topic's partition count when the queue was created.
     initial_partitions: u32,
+    /// The cluster's feature level, on which the defaults depend.
+    feature_level: u32,
 }
 
 impl QueueView {
     /// Validates a definition.
-    pub fn new(image: QueueImage) -> Result<Self, BrokerError> {
+    pub fn new(image: QueueImage, feature_level: u32) -> Result<Self, BrokerError> {
         check_queue_name(&image.name, &image.topic)?;
         let settings = QueueSettings::parse(&image.name, &image.topic, &image.settings)?;
-        Ok(Self::with_settings(image, settings))
+        if settings.on_failure == OnFailure::DropRejected {
+            check_feature_level("on_failure=drop-rejected", SAFE_QUEUES, feature_level)?;
+        }
+        Ok(Self::with_settings(image, settings, feature_level))
     }
 
-    fn with_settings(image: QueueImage, settings: QueueSettings) -> Self {
+    fn with_settings(image: QueueImage, mut settings: QueueSettings, feature_level: u32) -> Self {
+        // Older nodes, which may still lead the queue's partitions, have this default.
+        if feature_level < SAFE_QUEUES && !image.settings.contains_key("retention") {
+            settings.retention = QueueRetention::Topic;
+        }
         let mut overrides = settings.to_map();
         overrides.retain(|key, _| image.settings.contains_key(key));
         Self {
@@ -78,6 +92,7 @@ impl QueueView {
             start: image.start,
             start_offsets: image.start_offsets,
             initial_partitions: image.initial_partitions,
+            feature_level,
         }
     }
 
@@ -110,7 +125,7 @@ impl QueueView {
             image.settings.remove(key);
         }
         image.settings.extend(set.clone());
-        let mut next = Self::new(image)?;
+        let mut next = Self::new(image, self.feature_level)?;
         self.settings.check_change(&next.settings)?;
         if next.settings.filter != self.settings.filter {
             next.kept_filters = KeptFilters::default();
@@ -161,6 +176,11 @@ impl QueueView {
         }
     }
 
+    /// Whether the queue keeps its topic from deleting its unfinished messages.
+    pub fn holds_topic(&self) -> bool {
+        self.settings.retention != QueueRetention::Topic
+    }
+
     /// The share group that owns this queue, if its name has the form `GROUP:TOPIC`.
     pub fn share_group(&self) -> Option<&str> {
         share_group_of(&self.name, &self.topic)
@@ -198,6 +218,8 @@ pub struct QueueCatalog {
     by_name: SharedMap<String, Arc<QueueView>>,
     /// By topic ID, in the order of their IDs. No list is empty.
     by_topic: SharedMap<String, Arc<[Arc<QueueView>]>>,
+    /// The number of queues that write their dead letters to each topic, by its name. None is 0.
+    letter_writers: SharedMap<String, usize>,
 }
 
 impl QueueCatalog {
@@ -225,6 +247,13 @@ impl QueueCatalog {
         self.by_topic.keys()
     }
 
+    /// Whether `topic` is a dead-letter topic: by its name, by its settings, or as a queue's choice.
+    pub fn receives_dead_letters(&self, topic: &TopicView) -> bool {
+        is_dead_letter_topic(&topic.name)
+            || topic.config.get(ACCEPTS_DEAD_LETTERS).is_some_and(|value| value == "true")
+            || self.letter_writers.contains_key(&topic.name)
+    }
+
     /// Fails if the topic cannot have another queue.
     pub fn check_room(&self, topic_id: &str) -> Result<(), BrokerError> {
         if self.of_topic(topic_id).len() >= QUEUES_PER_TOPIC_MAX {
@@ -243,11 +272,20 @@ impl QueueCatalog {
         let mut siblings = self.of_topic(&queue.topic_id).to_vec();
         siblings.insert(siblings.partition_point(|it| it.id < queue.id), Arc::clone(&queue));
         self.by_topic.insert(queue.topic_id.clone(), siblings.into());
+        if let Some(target) = queue.settings.dead_letter_target() {
+            let writers = self.letter_writers.get(target).map_or(1, |others| others + 1);
+            self.letter_writers.insert(target.to_owned(), writers);
+        }
         self.by_name.insert(queue.name.clone(), queue);
     }
 
     pub(crate) fn remove(&mut self, name: &str) {
         let Some(queue) = self.by_name.remove(name) else { return };
+        if let Some(target) = queue.settings.dead_letter_target()
+            && let Some(writers @ 2..) = self.letter_writers.remove(target)
+        {
+            self.letter_writers.insert(target.to_owned(), writers - 1);
+        }
         let mut siblings = self.of_topic(&queue.topic_id).to_vec();
         siblings.retain(|it| it.id != queue.id);
         match siblings.is_empty() {
@@ -260,13 +298,13 @@ impl QueueCatalog {
         self.values().map(|queue| queue.to_image()).collect()
     }
 
-    pub(crate) fn from_image(images: Vec<QueueImage>) -> Self {
+    pub(crate) fn from_image(images: Vec<QueueImage>, feature_level: u32) -> Self {
         let mut catalog = Self::default();
         for image in images {
             // The settings were valid when they were stored.
             let settings = QueueSettings::parse(&image.name, &image.topic, &image.settings);
             let settings = settings.unwrap_or_else(|_| QueueSettings::defaults(&image.name));
-            catalog.insert(QueueView::with_settings(image, settings));
+            catalog.insert(QueueView::with_settings(image, settings, feature_level));
         }
         catalog
     }

@@ -42,6 +42,7 @@ pub struct SharedView {
     pub access: Arc<Access>,
     pub log_history: Arc<LogHistory>,
     pub(crate) group_configs: SharedMap<String, GroupConfig>,
+    pub(crate) follows_default_replicas: SharedMap<String, bool>,
     pub leaders: Leaders,
     /// The number of partitions that each node leads.
     leader_counts: LiteMap<NodeId, usize>,
@@ -50,6 +51,11 @@ pub struct SharedView {
 }
 
 impl SharedView {
+    /// Whether a topic's replication factor follows the cluster's default as nodes join.
+    pub fn follows_default_replicas(&self, topic: &str) -> bool {
+        self.follows_default_replicas.get(topic) == Some(&true)
+    }
+
     /// Derives the next view.
     pub(crate) fn next(&self, metadata: &Metadata, leaders: Leaders) -> Self {
         let mut next = Self {
@@ -67,6 +73,7 @@ impl SharedView {
             access: Arc::clone(&metadata.access),
             log_history: Arc::clone(&metadata.log_history),
             group_configs: metadata.group_configs.clone(),
+            follows_default_replicas: metadata.follows_default_replicas.clone(),
             leaders,
             leader_counts: self.leader_counts.clone(),
             copied: OnceLock::new(),

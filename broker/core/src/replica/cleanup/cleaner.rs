@@ -29,6 +29,8 @@ pub(crate) struct Cleaner<'a> {
     pub(crate) next_horizon_ms: i64,
     /// The producers with a kept transactional batch since their last marker.
     pub(crate) awaiting_marker: BTreeSet<i64>,
+    /// The offset after the last tombstone that has expired, and that no later record supersedes.
+    pub(crate) removed_tombstones_end: u64,
 }
 
 impl Cleaner<'_> {
@@ -83,14 +85,20 @@ impl Cleaner<'_> {
         let batch = BatchView::parse(entry.payload.clone()).map_err(failed)?;
         let expired = batch.header().delete_horizon_ms().is_some_and(|at| at <= self.now_ms);
         let mut tombstones = false;
+        let mut removed_end = self.removed_tombstones_end;
         let keep = |record: CompactRecord<'_>| {
             let is_retained = self.retains(offset_of(&entry, record), record, expired);
             *dropped += u64::from(!is_retained);
+            if !is_retained && !self.is_superseded(offset_of(&entry, record), record) {
+                removed_end = offset_of(&entry, record) + 1;
+            }
             let is_last = offset_of(&entry, record) + 1 == self.end_offset;
             tombstones |= is_retained && record.is_tombstone && !(is_last && expired);
             is_retained
         };
-        match batch.compact(keep, Some(self.delete_horizon_ms)).map_err(failed)? {
+        let compacted = batch.compact(keep, Some(self.delete_horizon_ms)).map_err(failed)?;
+        self.removed_tombstones_end = removed_end;
+        match compacted {
             // A restore can end a log with offsets that have no record. Kafka consumers need a
             // batch there to reach the end.
             Compacted::Empty if entry.end_offset() == self.end_offset => {}
@@ -110,15 +118,17 @@ impl Cleaner<'_> {
 
     fn retains(&self, offset: u64, record: CompactRecord<'_>, expired: bool) -> bool {
         // A keyless record predates compaction on this topic, and is never superseded.
-        let Some(key) = record.key else { return true };
-        if offset >= self.cleaned_to {
+        if record.key.is_none() || offset >= self.cleaned_to {
             return true;
         }
-        let superseded = self.map.get(key).is_some_and(|last| last > offset);
         // Older records with this key were dropped by the pass that first saw the tombstone, or are
         // dropped by this one.
         let is_removable = expired && record.is_tombstone && offset + 1 < self.end_offset;
-        !superseded && !is_removable
+        !self.is_superseded(offset, record) && !is_removable
+    }
+
+    fn is_superseded(&self, offset: u64, record: CompactRecord<'_>) -> bool {
+        record.key.and_then(|key| self.map.get(key)).is_some_and(|last| last > offset)
     }
 
     fn update_next_horizon(&mut self, has_tombstones: bool, horizon_ms: Option<i64>) {

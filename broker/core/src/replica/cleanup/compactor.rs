@@ -182,6 +182,10 @@ impl Compactor<'_> {
         if !(settings.compact || was_compacted) || replica.quarantined().is_some() {
             return Ok(());
         }
+        if settings.retention_ms.is_some() {
+            // Retention runs on the replica's worker, which must not wait for the disk.
+            reader.compacted.load_append_times()?;
+        }
         // Read this index before listing the segments. Entries up to it can no longer be truncated,
         // so the list stays valid that far.
         let durable_applied = replica.shared.durable_applied_index();
@@ -197,6 +201,8 @@ impl Compactor<'_> {
         // Finding the limit takes a round trip, so check without it first.
         let limit = if_due(sealed)?.and_then(|_| self.confirmed_limit(replica, &settings));
         let Some(limit) = limit else { return Ok(()) };
+        // The log could not drop what a pass covers beyond this, and would send no snapshot meanwhile.
+        let limit = limit.min(replica.shared.recent_keys_from.load(Ordering::Relaxed));
         let plan = if_due(&sealed[..sealed.partition_point(|it| it.end_offset <= limit)])?;
         let Some(mut plan) = plan.filter(|it| it.last_offset() <= limit) else { return Ok(()) };
         // `now_ms` lags after a step of the clock, which must not shorten a tombstone's life.
@@ -223,7 +229,8 @@ impl Compactor<'_> {
         }
         let source = &self.config.settings_source;
         let queues = source.confirm(replica.shared.group, settings, self.stopping)?;
-        held_from(replica, &queues, self.stopping)
+        let letters = replica.shared.held_letters(settings).unwrap_or(u64::MAX);
+        Some(held_from(replica, &queues, self.stopping)?.min(letters))
     }
 
     fn run_pass(
@@ -258,6 +265,13 @@ impl Compactor<'_> {
             )?
         };
         let cleaned_to = staged.manifest().cleaned_to;
+        // Before the installation, so that no reader misses a tombstone unnoticed.
+        let (from, to) = (plan.end_offset, staged.manifest().end.next_offset);
+        replica.shared.removed_tombstones.lock().record_pass(
+            from,
+            to,
+            report.removed_tombstones_end,
+        );
         self.install(replica, plan, staged)?;
         tracing::debug!(group = replica.shared.group, cleaned_to, ?report, "compacted");
         config.metrics.compacted(report.bytes_read, report.bytes_written, report.records_dropped);
@@ -334,6 +348,7 @@ impl Compactor<'_> {
             delete_horizon_ms: self.config.clock.wall_ms(),
             next_horizon_ms: i64::MAX,
             awaiting_marker: BTreeSet::new(),
+            removed_tombstones_end: 0,
         };
         let size = |entry: &StoredEntry| FRAME_HEADER_BYTES + entry.payload.len() as u64;
         let mut gain_bytes = 0;
@@ -387,6 +402,8 @@ pub(crate) struct PassStats {
     pub(crate) bytes_read: u64,
     pub(crate) bytes_written: u64,
     pub(crate) records_dropped: u64,
+    /// See [`Cleaner::removed_tombstones_end`].
+    pub(crate) removed_tombstones_end: u64,
 }
 
 /// A pass that is due.
@@ -547,6 +564,7 @@ impl<'a> CompactionPlan<'a> {
             delete_horizon_ms: self.tombstones_from_ms.saturating_add(settings.delete_retention_ms),
             next_horizon_ms: if settings.compact { i64::MAX } else { self.next_horizon_ms },
             awaiting_marker: BTreeSet::new(),
+            removed_tombstones_end: 0,
         };
         let mut from = self.view.local_start_offset;
         let mut copy =
@@ -571,6 +589,7 @@ impl<'a> CompactionPlan<'a> {
             }
         }
         copy(from..end.next_offset, &mut writer, &mut cleaner)?;
+        report.removed_tombstones_end = cleaner.removed_tombstones_end;
         let cleaned_to = cleaned_to.min(end.next_offset);
         Ok((writer.finish(end, cleaned_to, cleaner.next_horizon_ms)?, report))
     }

@@ -53,8 +53,8 @@ pub(crate) fn not_uploaded(
     segments
 }
 
-/// A queue with `retention=hold` keeps records for this multiple of the topic's retention.
-const HOLD_FACTOR: u8 = 2;
+/// Held records are kept until the log has this multiple of its size limit.
+const HOLD_FACTOR: u64 = 2;
 /// The log size from which acknowledged records are deleted within a segment.
 const ACKNOWLEDGED_BYTES_MIN: u64 = 1 << 20;
 
@@ -72,6 +72,8 @@ pub struct Demands {
     pub queues: QueueDemands,
     /// The first offset that a queue with `retention=acknowledged` has not finished.
     pub unacknowledged_from: Option<u64>,
+    /// In a dead-letter topic: the first offset at which a letter may be waiting.
+    pub waiting_letters_from: Option<u64>,
     /// A mirrored partition deletes only what its source has deleted.
     pub is_mirroring: bool,
 }
@@ -93,25 +95,26 @@ impl Demands {
 
 /// Returns the offset below which retention may delete records: the end of the segments that are
 /// beyond the size limit, too old or passed by all queues, and that nothing needs. The last of
-/// `segments` is the active one, which is never deleted. `is_too_old` also receives the multiple of
-/// the topic's retention that applies to the segment.
+/// `segments` is the active one, which is never deleted. Unfinished messages and waiting letters
+/// are *held*: they do not expire by age, and by size only at [`HOLD_FACTOR`] times the limit.
 pub fn deletable_to(
     segments: &[RetentionSegment],
     bytes_max: Option<u64>,
-    mut is_too_old: impl FnMut(&RetentionSegment, u8) -> bool,
+    mut is_too_old: impl FnMut(&RetentionSegment) -> bool,
     demands: &Demands,
 ) -> u64 {
     let needed_from = demands.first_offset();
+    let held_from = demands.queues.held_from.into_iter().chain(demands.waiting_letters_from).min();
     let mut rest: u64 = segments.iter().map(|segment| segment.bytes).sum();
     let sealed = &segments[..segments.len().saturating_sub(1)];
     let deleted = sealed.iter().take_while(|segment| {
         // Delete a segment for size only if the remainder still reaches the limit.
         rest -= segment.bytes;
-        let is_held = demands.queues.held_from.is_some_and(|from| segment.end_offset > from);
+        let is_held = held_from.is_some_and(|from| segment.end_offset > from);
         let factor = if is_held { HOLD_FACTOR } else { 1 };
-        let is_over_size = bytes_max.is_some_and(|it| rest >= it.saturating_mul(factor.into()));
+        let is_over_size = bytes_max.is_some_and(|it| rest >= it.saturating_mul(factor));
         let is_passed = demands.queues.passed_to.is_some_and(|to| segment.end_offset <= to);
-        (is_too_old(segment, factor) || is_over_size || is_passed)
+        ((!is_held && is_too_old(segment)) || is_over_size || is_passed)
             && segment.end_offset <= needed_from
     });
     deleted.last().map_or(0, |segment| segment.end_offset)
@@ -166,8 +169,8 @@ mod tests {
     fn deleted(bytes_max: Option<u64>, age_max: Option<u64>, queues: QueueDemands) -> u64 {
         let segment = |end_offset| RetentionSegment { end_offset, bytes: 1, ..Default::default() };
         let segments: Vec<_> = (1..=10).map(segment).collect();
-        let is_too_old = |segment: &RetentionSegment, factor| {
-            age_max.is_some_and(|age_max| 10 - segment.end_offset >= age_max * u64::from(factor))
+        let is_too_old = |segment: &RetentionSegment| {
+            age_max.is_some_and(|age_max| 10 - segment.end_offset >= age_max)
         };
         let demands = Demands { high_watermark: 10, queues, ..Demands::default() };
         deletable_to(&segments, bytes_max, is_too_old, &demands)
@@ -188,11 +191,13 @@ mod tests {
     }
 
     #[test]
-    fn hold_keeps_unfinished_messages_for_twice_the_retention() {
-        for (held_from, expected) in [(None, 7), (Some(9), 7), (Some(5), 5), (Some(0), 4)] {
+    fn hold_keeps_unfinished_messages_at_any_age_and_up_to_twice_the_size() {
+        for (held_from, by_size, by_age) in
+            [(None, 7, 7), (Some(9), 7, 7), (Some(5), 5, 5), (Some(0), 4, 0)]
+        {
             let queues = QueueDemands { held_from, passed_to: None };
-            assert_eq!(deleted(Some(3), None, queues), expected, "by size, {held_from:?}");
-            assert_eq!(deleted(None, Some(3), queues), expected, "by age, {held_from:?}");
+            assert_eq!(deleted(Some(3), None, queues), by_size, "{held_from:?}");
+            assert_eq!(deleted(None, Some(3), queues), by_age, "{held_from:?}");
         }
     }
 

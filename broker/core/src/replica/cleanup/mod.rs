@@ -6,6 +6,7 @@ pub(super) mod compactor;
 #[cfg(test)]
 mod compactor_tests;
 pub(super) mod deletion;
+mod held;
 pub(super) mod key_map;
 #[cfg(test)]
 mod model_tests;
@@ -13,3 +14,4 @@ pub(super) mod queue_holds;
 pub(super) mod reclaim;
 pub(super) mod retention;
 pub(super) mod retention_preview;
+pub(crate) mod tombstones;

@@ -113,6 +113,7 @@ impl Partition {
     fn retention(&mut self) -> Effects {
         let now = CheckTime { wall_ms: Some(self.now_ms), monotonic: Duration::ZERO };
         let (mut effects, mut future) = (Effects::default(), FutureSegments::default());
+        self.core.partition_reader().compacted.load_append_times().unwrap();
         let old_start = self.log_start();
         let start =
             retention::check(&mut self.core, &self.settings, 0, now, &mut future, &mut effects);

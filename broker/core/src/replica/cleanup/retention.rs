@@ -5,11 +5,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use highwater_storage::{CompactedSegment, SegmentInfo};
+use highwater_storage::SegmentInfo;
 use highwater_wire::internal::QueueRetentionMode;
 
 use super::deletion::{self, Demands, RetentionSegment};
 use crate::findings::Kind;
+use crate::replica::RemotePointer;
 use crate::replica::core::{Core, Effects};
 use crate::replica::options::PartitionSettings;
 use crate::replica::partition_reader::PartitionReader;
@@ -17,6 +18,9 @@ use crate::replica::state::queues::QueueState;
 
 /// An append time that is further ahead than this was taken from a wrong clock.
 const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
+
+/// The size of a segment that holds only its header.
+pub(super) const EMPTY_SEGMENT_BYTES: u64 = 128;
 
 /// The time of a retention check.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +71,9 @@ pub(crate) fn check(
     if core.quarantined().is_some() || core.has_state_machine() {
         return None;
     }
+    if let Some(now_ms) = now.wall_ms {
+        core.recent_keys.expire(now_ms);
+    }
     if should_roll(core, settings, now, future_segments)
         && let Err(error) = core.roll(effects)
     {
@@ -84,11 +91,10 @@ pub(crate) fn check(
         return None;
     }
     let segments = segments(core, view.log_start_offset);
-    let is_too_old = |segment: &RetentionSegment, factor: u8| {
+    let is_too_old = |segment: &RetentionSegment| {
         let key = (segment.end_offset, true);
         let has_expired = |(time_ms, age)| future_segments.has_expired(key, time_ms, age, now);
-        let age_ms = settings.retention_ms.map(|it| it.saturating_mul(factor.into()));
-        segment.time_ms.zip(age_ms).is_some_and(has_expired)
+        segment.time_ms.zip(settings.retention_ms).is_some_and(has_expired)
     };
     let demands = demands(core, transaction_wait_ms, now.wall_ms);
     let start = deletion::deletable_to(&segments, settings.retention_bytes, is_too_old, &demands);
@@ -135,6 +141,7 @@ fn demands(core: &Core, transaction_wait_ms: u32, now_ms: Option<i64>) -> Demand
         is_mirroring: core.is_mirroring(),
         queues: core.queue_states().demands(),
         unacknowledged_from: keeping.map(QueueState::first_unfinished).min(),
+        waiting_letters_from: core.waiting_letters_from,
     }
 }
 
@@ -182,14 +189,22 @@ impl AcknowledgedTrim {
 /// Returns the retained segments in order. All remote records count as the first one, so that
 /// retention continues while the store is down. The uploader deletes single objects.
 fn segments(core: &Core, log_start: u64) -> Vec<RetentionSegment> {
-    let pointer = core.remote_pointer().filter(|pointer| pointer.end_offset > log_start);
+    retained_segments(&core.partition_reader(), core.remote_pointer(), log_start)
+}
+
+pub(super) fn retained_segments(
+    reader: &PartitionReader,
+    pointer: Option<RemotePointer>,
+    log_start: u64,
+) -> Vec<RetentionSegment> {
+    let pointer = pointer.filter(|pointer| pointer.end_offset > log_start);
     let remote = pointer.map(|pointer| RetentionSegment {
         end_offset: pointer.end_offset,
         bytes: pointer.bytes,
         time_ms: Some(pointer.newest_time_ms),
     });
     let uploaded_to = pointer.map(|pointer| pointer.end_offset);
-    let local = local_segments(&core.partition_reader(), log_start, uploaded_to);
+    let local = local_segments(reader, log_start, uploaded_to);
     remote.into_iter().chain(local).collect()
 }
 
@@ -210,7 +225,7 @@ pub(super) fn local_segments(
     let compacted = compacted.map(|segment| RetentionSegment {
         end_offset: segment.end_offset,
         bytes: segment.bytes,
-        time_ms: compacted_time_ms(&segment, &log),
+        time_ms: reader.compacted.last_append_time_ms(&segment),
     });
     let from_log = |segment: &SegmentInfo| RetentionSegment {
         end_offset: segment.end_offset,
@@ -220,14 +235,6 @@ pub(super) fn local_segments(
     let segments = compacted.chain(log.iter().map(from_log)).collect();
     let Some(uploaded_to) = uploaded_to else { return segments };
     deletion::not_uploaded(segments, log.first().map_or(0, |first| first.base_offset), uploaded_to)
-}
-
-/// Returns the time from which a compacted segment ages. Its append times are not indexed, so this
-/// is its records' latest timestamp, as in Kafka. If the records have no timestamps, it is an
-/// append time from the `log` that follows, which cannot be earlier than their own append times.
-pub(crate) fn compacted_time_ms(segment: &CompactedSegment, log: &[SegmentInfo]) -> Option<i64> {
-    let later_ms = log.first().map(|next| next.last_append_time_ms);
-    [segment.max_timestamp_ms].into_iter().chain(later_ms).find(|time_ms| *time_ms >= 0)
 }
 
 /// Returns whether the active segment's first record is older than `segment_ms` or `retention_ms`,
@@ -248,7 +255,7 @@ fn should_roll(
     let Some(since_ms) = log.active_since_ms() else { return false };
     let segment = (log.active_first_index(), false);
     is_evicted
-        || settings.retention_bytes == Some(0)
+        || settings.retention_bytes.is_some_and(|limit| limit <= EMPTY_SEGMENT_BYTES)
         || age.is_some_and(|age| future_segments.has_expired(segment, since_ms, age, now))
 }
 
@@ -393,26 +400,6 @@ pub(crate) mod tests {
         let mut at =
             |age: i64| check_at(&mut core, &settings, Some(START_MS + age), Duration::ZERO);
         assert_eq!((at(60_000), at(60_001)), (None, Some(1)));
-    }
-
-    #[test]
-    fn compacted_records_without_timestamps_expire_with_the_log_that_follows() {
-        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
-        let mut core = established_leader(&disk);
-        publish(&mut core, START_MS);
-        let log = core.log_mut().segments();
-        let segment = |max_timestamp_ms| CompactedSegment {
-            file: 1,
-            first_index: 1,
-            end_index: 2,
-            base_offset: 0,
-            end_offset: 1,
-            bytes: 1_000,
-            checksum: 0,
-            max_timestamp_ms,
-        };
-        assert_eq!(compacted_time_ms(&segment(5), &log), Some(5));
-        assert_eq!(compacted_time_ms(&segment(-1), &log), Some(START_MS));
     }
 
     #[test]

@@ -9,12 +9,10 @@ use highwater_remote::format::ListedObject;
 use highwater_storage::{LogReader, SegmentInfo, StorageError};
 
 use super::deletion::{self, Demands, RetentionSegment};
-use super::retention::{compacted_time_ms, local_segments};
+use super::retention::EMPTY_SEGMENT_BYTES;
+use super::retention::local_segments;
 use crate::error::BrokerError;
 use crate::replica::PartitionHandle;
-
-/// The size of a segment that holds only its header.
-const EMPTY_SEGMENT_BYTES: u64 = 128;
 
 impl PartitionHandle {
     /// Returns the first offset that was appended at or after `cutoff_ms` and fits in `bytes_max`,
@@ -52,8 +50,12 @@ impl PartitionHandle {
         let local = local_segments(reader, log_start, objects.last().map(|last| last.end_offset));
         let remote = objects.iter().map(RetentionSegment::from);
         let segments: Vec<_> = remote.chain(local).chain([successor]).collect();
-        let by_size = deletion::deletable_to(&segments, bytes_max, |_, _| false, &demands);
+        let by_size = deletion::deletable_to(&segments, bytes_max, |_| false, &demands);
         let Some(cutoff_ms) = cutoff_ms else { return Ok(by_size) };
+        reader
+            .compacted
+            .load_append_times()
+            .map_err(|error| BrokerError::Internal(error.to_string()))?;
         let mut by_age = 0;
         // The append times within an object are unknown, so it expires as a whole.
         let local_start = self.local_start_offset();
@@ -64,7 +66,11 @@ impl PartitionHandle {
             by_age = object.end_offset;
         }
         for segment in &compacted {
-            if compacted_time_ms(segment, &log).is_none_or(|time_ms| time_ms >= cutoff_ms) {
+            if reader
+                .compacted
+                .last_append_time_ms(segment)
+                .is_none_or(|time_ms| time_ms >= cutoff_ms)
+            {
                 return Ok(by_size.max(by_age.min(demands.first_offset())));
             }
             by_age = segment.end_offset;
@@ -78,6 +84,30 @@ impl PartitionHandle {
             by_age = segment.end_offset;
         }
         Ok(by_size.max(by_age.min(demands.first_offset())))
+    }
+}
+
+impl PartitionHandle {
+    /// Returns an offset from which no tombstone has expired.
+    #[doc(hidden)]
+    pub fn removed_tombstones_end(&self) -> u64 {
+        let removed = *self.shared.removed_tombstones.lock();
+        removed.end_at(self.shared.reader.compacted.end_offset())
+    }
+
+    /// Returns the first offset that was appended after `read_ms`, if that precedes `position`, which
+    /// a reader had reached by then. The log has then lost events, as in a restore. Reads from the disk.
+    #[doc(hidden)]
+    pub fn rewritten_from(&self, position: u64, read_ms: i64) -> Result<Option<u64>, BrokerError> {
+        let log = &self.shared.reader.log;
+        let segments = log.segments();
+        let first_later =
+            match segments.iter().find(|segment| segment.last_append_time_ms > read_ms) {
+                Some(segment) => first_appended_since(log, segment, read_ms + 1)
+                    .map_err(|error| BrokerError::Internal(error.to_string()))?,
+                None => segments.last().map_or(position, |active| active.end_offset),
+            };
+        Ok((first_later < position).then_some(first_later))
     }
 }
 

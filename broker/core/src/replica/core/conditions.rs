@@ -82,8 +82,18 @@ impl Core {
         conditions: &Conditions,
     ) -> Result<Option<EntryPosition>, BrokerError> {
         match is_keyed(header) {
-            true => Ok(self.derived.keyed_batches.check(header)?),
+            true => self.find_keyed(header),
             false => self.check_producer(header, conditions),
+        }
+    }
+
+    fn find_keyed(&self, header: &BatchHeader) -> Result<Option<EntryPosition>, BrokerError> {
+        if let Some(original) = self.derived.keyed_batches.check(header)? {
+            return Ok(Some(original));
+        }
+        match self.recent_keys.get(header.producer_id) {
+            Some(original) => Ok(Some(original.repeated_by(header)?)),
+            None => self.recent_keys.check_room().map(|()| None),
         }
     }
 

@@ -199,8 +199,10 @@ impl Core {
         let local_start = self.local_start_offset();
         let applied = self.raw.raft.raft_log.applied.max(self.state.applied_index);
         let compacted_to = self.compacted.end().map(|end| end.first_index);
+        let unneeded_to =
+            self.recent_keys.needed_from().map_or(applied, |(index, _)| applied.min(index - 1));
         let first_index =
-            deletion::droppable_to(&self.log.segments(), local_start, compacted_to, applied);
+            deletion::droppable_to(&self.log.segments(), local_start, compacted_to, unneeded_to);
         // A state machine's log is truncated when it is checkpointed instead.
         let first_index = first_index.filter(|_| self.machine.is_none());
         let start = first_index.and_then(|first_index| self.log.new_start(first_index));

@@ -24,6 +24,7 @@ use super::agreement::{Agreement, quarantine_for};
 use super::members::{copy_members_from_checkpoint, copy_members_to_checkpoint};
 use super::quiesce::Quiescence;
 use super::reads::Reads;
+use super::recent_keys::RecentKeys;
 use super::remote::{copy_start_from_checkpoint, copy_start_to_checkpoint, offsets_before_log};
 use super::transactions::EndingTransactions;
 use super::{
@@ -298,8 +299,11 @@ impl Core {
         let election_ticks = config.election_ticks as usize;
         let pointer = Mutex::new(state.remote.map(RemotePointer::from_proto));
         let quarantined = state.conflict.map(|it| quarantine_for(&it, config.machine.is_some()));
+        let recent_keys = RecentKeys::load(&derived, &files, &log.reader())?;
         let mut core = Self {
             group: state.group_id,
+            recent_keys,
+            waiting_letters_from: None,
             replica: state.replica_id,
             role_term: (StateRole::Follower, u64::MAX),
             is_transfer_held: false,

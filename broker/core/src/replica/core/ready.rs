@@ -388,6 +388,8 @@ impl Core {
             }
         };
         self.raw.mut_store().tail.appended(&parsed.meta, base_offset, entry.data.len() as u64);
+        let (at, time_ms) = ((parsed.meta.index, base_offset), parsed.meta.append_time_ms);
+        self.recent_keys.before_append(&self.derived.keyed_batches, at, time_ms);
         let change = self.derived.apply(&parsed.meta, base_offset, &entry.data);
         self.ending.appended(base_offset, change.map_err(|error| error.in_log(self.files.dir()))?);
         Ok(())
@@ -408,6 +410,7 @@ impl Core {
     /// Rebuilds the derived state as of the last entry.
     fn rebuild_derived(&mut self) -> Result<(), StorageError> {
         let (last, files, log) = (self.log.last_index(), &self.files, &self.log.reader());
+        self.recent_keys.truncate(last);
         self.derived = if self.machine.is_some() {
             rebuild::state_from(&self.raw.store().snapshot, last, files, log)?
         } else {
@@ -634,6 +637,7 @@ impl Core {
         self.files.remove_checkpoints(|index| index != checkpoint.index)?;
         self.files.sync_dir()?;
         self.derived = PartitionState::restore(&checkpoint);
+        self.recent_keys = Default::default();
         self.ending = EndingTransactions::default();
         if let Some(machine) = &mut self.machine
             && let Err(why) = machine.restore(checkpoint.index, &checkpoint.state_machine)

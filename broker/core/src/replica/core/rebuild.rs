@@ -11,7 +11,7 @@ use super::transactions::EndingTransactions;
 use crate::replica::files::checkpoint::ReplicaFiles;
 
 /// Bytes per read.
-const READ_BYTES: u64 = 4 << 20;
+pub(super) const READ_BYTES: u64 = 4 << 20;
 
 /// Derived state as of one entry.
 pub(super) struct RebuiltState {

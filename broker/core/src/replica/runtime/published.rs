@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::locks::RankedLock;
 use crate::metrics::TopicTraffic;
 use crate::replica::cleanup::compaction_policy::CompactionTriggers;
+use crate::replica::cleanup::tombstones::RemovedTombstones;
 use crate::replica::core::{Quarantine, ReplicaView, UnstableTransaction};
 use crate::replica::members::{Follower, Members};
 use crate::replica::options::PartitionSettings;
@@ -39,6 +40,12 @@ pub struct SharedState {
     pub(crate) compaction_triggers: RankedLock<Mutex<CompactionTriggers>>,
     /// The greatest offset up to which a stepwise compaction has read keys since the replica opened.
     pub(crate) superseding_end: AtomicU64,
+    /// The first offset from which the log yields its recent idempotency keys, as of the last
+    /// retention check.
+    pub(crate) recent_keys_from: AtomicU64,
+    pub(crate) removed_tombstones: RankedLock<Mutex<RemovedTombstones>>,
+    /// In a dead-letter topic: no letter below this offset is waiting.
+    pub(crate) waiting_letters_from: AtomicU64,
     /// The longest that retention waits for an open transaction.
     pub(crate) transaction_wait_ms: AtomicU32,
     /// The last entry that is applied and durable here.

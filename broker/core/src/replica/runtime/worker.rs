@@ -331,6 +331,7 @@ impl Worker {
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
             replica.retention_checked_at = replica.core.log_mut().active_first_index();
             let wait_ms = replica.shared.transaction_wait_ms.load(Ordering::Relaxed);
+            replica.core.waiting_letters_from = replica.shared.held_letters(&replica.settings);
             let proposal = retention::check(
                 &mut replica.core,
                 &replica.settings,
@@ -339,6 +340,9 @@ impl Worker {
                 &mut replica.future_segments,
                 &mut replica.effects,
             );
+            let keys_from =
+                replica.core.recent_keys.needed_from().map_or(u64::MAX, |(_, offset)| offset);
+            replica.shared.recent_keys_from.store(keys_from, Ordering::Relaxed);
             mark_dirty(&mut self.dirty, replica);
             if replica.lacks_mirror_stop() {
                 let token = self.pending.unused_token();

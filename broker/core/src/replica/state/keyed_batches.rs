@@ -15,7 +15,8 @@ use ring::digest::{SHA256, digest};
 use super::transactions::EntryPosition;
 use crate::error::ConditionError;
 
-/// Maximum keys per partition. The oldest is evicted first, and a repeat of it is then a new batch.
+/// Maximum keys in the table, which is part of every checkpoint. `recent_keys` has the evicted ones
+/// while they are young.
 pub(crate) const KEYS_MAX: usize = 50_000;
 /// The size of one key in a checkpoint, without its fingerprint.
 pub(crate) const ENCODED_KEY_BYTES: usize = 44;
@@ -74,8 +75,8 @@ pub(crate) struct KeyedBatches {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct KeyedBatch {
-    at: EntryPosition,
+pub(crate) struct KeyedBatch {
+    pub(crate) at: EntryPosition,
     records: u32,
     /// 0 if the batch has none.
     fingerprint: u32,
@@ -90,6 +91,21 @@ impl KeyedBatch {
         }
     }
 
+    /// Returns this batch's position, if `header` with the same key repeats it.
+    pub(crate) fn repeated_by(
+        &self,
+        header: &BatchHeader,
+    ) -> Result<EntryPosition, ConditionError> {
+        let records = header.offset_span();
+        if self.records != records {
+            return Err(ConditionError::IdReused { records, original_records: self.records });
+        }
+        if self.contradicts(header) {
+            return Err(ConditionError::ContentsDiffer);
+        }
+        Ok(self.at)
+    }
+
     fn contradicts(&self, header: &BatchHeader) -> bool {
         let other = header.base_sequence.cast_unsigned();
         self.fingerprint != other && self.fingerprint != 0 && other != 0
@@ -102,14 +118,19 @@ impl KeyedBatches {
         &self,
         header: &BatchHeader,
     ) -> Result<Option<EntryPosition>, ConditionError> {
-        let (id, records) = (header.producer_id, header.offset_span());
-        match self.staged.get(&id).or_else(|| self.by_id.get(&id)) {
-            Some(original) if original.records != records => {
-                Err(ConditionError::IdReused { records, original_records: original.records })
-            }
-            Some(original) if original.contradicts(header) => Err(ConditionError::ContentsDiffer),
-            original => Ok(original.map(|original| original.at)),
-        }
+        let id = header.producer_id;
+        let original = self.staged.get(&id).or_else(|| self.by_id.get(&id));
+        original.map(|original| original.repeated_by(header)).transpose()
+    }
+
+    /// Returns the ID that the next new key evicts, if the table is full.
+    #[inline]
+    pub(crate) fn next_evicted(&self) -> Option<i64> {
+        self.order.front().copied().filter(|_| self.order.len() >= KEYS_MAX)
+    }
+
+    pub(crate) fn get(&self, id: i64) -> Option<KeyedBatch> {
+        self.by_id.get(&id).copied()
     }
 
     /// Includes a proposed batch in the checks of later ones, until [`KeyedBatches::unstage`].

@@ -135,6 +135,9 @@ pub struct QueueState {
     /// The number of seeks.
     pub generation: u64,
     pub retention: QueueRetentionMode,
+    /// Whether the queue has held its unfinished messages ever since its start or its last seek.
+    /// Whatever compaction has removed was then not among them.
+    pub has_always_held: bool,
     /// The offsets that have been finished in this generation, or precede its start.
     passed: OffsetSet,
     failed: BTreeMap<u64, FailedMessage>,
@@ -231,6 +234,9 @@ impl QueueState {
         if change.retention.is_some() {
             self.retention = change.retention();
         }
+        let restarts = change.start_offset.is_some() || change.seek_offset.is_some();
+        self.has_always_held =
+            (self.has_always_held || restarts) && self.retention != QueueRetentionMode::Topic;
         let mut finished = self.finished_since_start();
         if let Some(offset) = change.seek_offset {
             self.seek(offset);
@@ -316,6 +322,7 @@ impl QueueState {
             start_offset: self.start_offset,
             generation: self.generation,
             retention: self.retention.into(),
+            has_always_held: self.has_always_held,
             ack_floor,
             finished: self.passed.within(ack_floor..u64::MAX).collect::<OffsetSet>().encode(),
             failed: self.failed.values().cloned().collect(),
@@ -340,6 +347,7 @@ impl QueueState {
             start_offset: image.start_offset,
             generation: image.generation,
             retention: image.retention(),
+            has_always_held: image.has_always_held,
             passed: below_floor.chain(OffsetSet::decode(&image.finished)).collect(),
             expired: image.expired,
             expired_end_offset: image.expired_end_offset,

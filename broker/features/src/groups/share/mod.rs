@@ -241,6 +241,7 @@ impl ShareGroup {
 
     pub(super) fn summary(&self, name: &str) -> GroupSummary {
         GroupSummary {
+            idle_for: Duration::ZERO,
             group: name.to_owned(),
             status: self.status(),
             members: self.members(),

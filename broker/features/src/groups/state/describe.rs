@@ -39,7 +39,7 @@ impl GroupState {
         }
     }
 
-    pub(in crate::groups) fn summary(&self, name: &str) -> GroupSummary {
+    pub(in crate::groups) fn summary(&self, name: &str, now: Duration) -> GroupSummary {
         let classic = || (self.classic.phase(), self.classic.protocol_type().to_owned());
         GroupSummary {
             group: name.to_owned(),
@@ -47,6 +47,7 @@ impl GroupState {
             members: self.members(),
             group_type: self.group_type,
             classic: self.is_classic_only().then(classic),
+            idle_for: self.empty_for(now),
         }
     }
 
@@ -64,6 +65,7 @@ impl GroupState {
             partitions: partitions.0.into_values().collect(),
             group_type: self.group_type,
             assignor: self.group.assignor(),
+            idle_for: self.empty_for(now),
             classic,
         }
     }

@@ -99,7 +99,7 @@ impl Queue {
         from: Option<u64>,
         wanted: usize,
     ) -> Next {
-        self.requested_at = Some(self.now());
+        (self.requested_at, self.job_max) = (Some(self.now()), availability.job_max);
         let wanted = wanted.min(self.lock_room());
         if !self.is_delivering() || wanted == 0 {
             return Next::Nothing;

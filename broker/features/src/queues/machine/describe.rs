@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_wire::internal::FailedMessageState;
+use highwater_wire::internal::QueueRetentionMode;
 use highwater_wire::v1::{self, QueueMessageState, QueuePartitionState};
 
 use super::queue::Queue;
@@ -116,6 +117,11 @@ impl Queue {
             purged: state.purged,
             waiting_letters: closed.map(|it| state.dead_lettered.saturating_sub_signed(it)),
         }
+    }
+
+    /// Returns the first offset that the queue keeps from retention, if it keeps any.
+    pub(in crate::queues) fn held_from(&self) -> Option<u64> {
+        (self.state.retention != QueueRetentionMode::Topic).then(|| self.state.first_unfinished())
     }
 
     pub(in crate::queues) fn handled(&self) -> u64 {

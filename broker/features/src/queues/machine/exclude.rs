@@ -34,6 +34,8 @@ pub(in crate::queues) struct SurveyRequest {
     pub(in crate::queues) filter: Option<DeliveryFilter>,
     pub(in crate::queues) kept: KeptRanges,
     pub(in crate::queues) visibility: Visibility,
+    /// See [`Queue::has_always_held`].
+    pub(in crate::queues) has_always_held: bool,
 }
 
 impl SurveyRequest {
@@ -49,7 +51,12 @@ impl SurveyRequest {
 
 impl Queue {
     pub(in crate::queues) fn has_filter(&self) -> bool {
-        self.definition.settings.filter.is_some()
+        self.definition.kept.filters(self.definition.settings.filter.as_ref())
+    }
+
+    /// Whether compaction cannot have removed a message while it was unfinished.
+    pub(in crate::queues) fn has_always_held(&self) -> bool {
+        self.state.has_always_held
     }
 
     /// Returns the end of the readable offsets that may be excluded.
@@ -105,6 +112,7 @@ impl Queue {
             filter: self.definition.settings.filter.clone(),
             kept: self.definition.kept.clone(),
             visibility: self.visibility(),
+            has_always_held: self.has_always_held(),
         }
     }
 

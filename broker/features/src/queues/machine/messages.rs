@@ -76,6 +76,8 @@ pub struct Availability {
     pub accepts_last_delivery: bool,
     /// Whether it gets only what no other worker takes, because it may be frozen.
     pub is_last_resort: bool,
+    /// How long its user allows for a job, apart from the queue's settings.
+    pub job_max: Duration,
 }
 
 impl Availability {
@@ -85,6 +87,7 @@ impl Availability {
         is_response_empty: true,
         accepts_last_delivery: true,
         is_last_resort: false,
+        job_max: Duration::ZERO,
     };
     /// That of a worker whose response has messages.
     pub const SERVED: Self = Self::IDLE.served();

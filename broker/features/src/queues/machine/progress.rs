@@ -65,9 +65,10 @@ impl Queue {
     pub(in crate::queues) fn stall(&mut self) -> Stall {
         self.observe_backlog();
         let elapsed = |since: Duration| self.now().saturating_sub(since);
+        let idle = self.progress_at.map_or(Duration::MAX, elapsed);
         Stall {
             waiting: self.backlog_since.map_or(Duration::ZERO, elapsed),
-            idle: self.progress_at.map_or(Duration::MAX, elapsed),
+            idle: if idle < self.job_max { Duration::ZERO } else { idle },
             is_probing: self.is_probing,
         }
     }

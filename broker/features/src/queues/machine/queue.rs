@@ -139,6 +139,8 @@ pub(in crate::queues) struct Queue {
     pub(super) progress_at: Option<Duration>,
     /// Whether the latest delivery since then went to a worker of last resort.
     pub(super) is_probing: bool,
+    /// That of the worker that asked last.
+    pub(super) job_max: Duration,
     /// Since when messages have waited without interruption.
     pub(super) backlog_since: Option<Duration>,
 }
@@ -175,6 +177,7 @@ impl Queue {
             newest_delivered: None,
             progress_at: None,
             is_probing: false,
+            job_max: Duration::ZERO,
             backlog_since: None,
         }
     }

@@ -277,7 +277,12 @@ impl Queue {
         let (state, delay) = match settings.on_failure {
             _ if !is_exhausted => (FailedMessageState::Delayed, delay),
             OnFailure::DeadLetter => (FailedMessageState::DeadLettering, Duration::ZERO),
-            OnFailure::Keep => (FailedMessageState::Stuck, Duration::ZERO),
+            OnFailure::DropRejected if matches!(failure, Failure::Rejected { .. }) => {
+                return self.discard(offset);
+            }
+            OnFailure::Keep | OnFailure::DropRejected => {
+                (FailedMessageState::Stuck, Duration::ZERO)
+            }
             OnFailure::Drop => return self.discard(offset),
         };
         let lost_workers =

@@ -15,7 +15,7 @@ use super::*;
 use crate::coordinator::simulation::decode_records;
 use crate::relay::Outcome;
 use crate::schedules::simulation::view_with_topic;
-use highwater_broker_core::fingerprint::Fingerprint;
+use highwater_wire::fingerprint::Fingerprint;
 
 const TOPIC: &str = "reminders";
 /// The Raft groups of the topic's partitions.

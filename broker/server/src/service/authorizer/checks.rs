@@ -161,6 +161,33 @@ impl Authorizer {
         resource: Resource<'_>,
     ) -> bool {
         self.may_list(principal, Operation::DESCRIBE, resource)
+            || matches!(resource, Resource::Queue(name) if self.held_topic_of_admin(principal, name).is_some())
+    }
+
+    /// Returns the topic that a queue holds, if `principal` may configure that topic.
+    pub(in crate::service) fn held_topic_of_admin(
+        &self,
+        principal: &Principal,
+        queue: &str,
+    ) -> Option<String> {
+        let view = self.node.shared_view();
+        let queue = view.queues.get(queue).filter(|queue| queue.holds_topic())?;
+        let name = &view.topic_of(queue)?.name;
+        self.has_permission(principal, Operation::ALTER_CONFIGS, Resource::Topic(name))
+            .then(|| name.clone())
+    }
+
+    /// Authorizes a look at a queue's settings and counts. The admin of a topic that the queue holds
+    /// needs no permission on the queue.
+    pub(in crate::service) fn authorize_queue_overview(
+        &self,
+        principal: &Principal,
+        queue: &str,
+    ) -> Result<(), BrokerError> {
+        match self.held_topic_of_admin(principal, queue) {
+            Some(_) => self.check_access_is_current(principal),
+            None => self.authorize(principal, Right::See, Resource::Queue(queue)),
+        }
     }
 
     /// Like [`Self::may_see`], for a list that requires `operation` on its items.

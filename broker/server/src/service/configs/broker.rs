@@ -151,7 +151,11 @@ fn configured(config: &Config, nodes: u32) -> Vec<Row> {
         row("log.retention.check.interval.ms", Long, topics.retention_check_ms),
         row("max.connections", Int, limits.connections),
         row("num.partitions", Int, topics.default_partitions),
-        row("offsets.retention.minutes", Int, groups.offsets_retention_ms / MINUTE_MS),
+        row(
+            "offsets.retention.minutes",
+            Int,
+            groups.offsets_retention_ms.map_or(i32::MAX as u64, |ms| ms / MINUTE_MS),
+        ),
         row("offsets.topic.num.partitions", Int, groups.offsets_partitions),
         row("offsets.topic.replication.factor", Short, internal_replicas),
         row("transaction.max.timeout.ms", Int, transactions.timeout_ms_max),

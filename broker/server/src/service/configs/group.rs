@@ -57,7 +57,11 @@ impl ConfigService {
 
     pub(super) fn group_settings(&self, group: &str) -> Result<Vec<Setting>, BrokerError> {
         check_group_name(group)?;
-        Ok(self.node.shared_member_view()?.group_config(group).settings(self.consumer_timeout()))
+        Ok(self
+            .node
+            .shared_member_view()?
+            .group_config(group)
+            .settings(self.consumer_timeout(), self.node.feature_level()))
     }
 
     fn consumer_timeout(&self) -> Duration {
@@ -111,10 +115,6 @@ impl ConfigService {
                 format!("configuration of group '{group}'"),
                 description,
             );
-            let view = self.node.shared_view();
-            for queue in Vec::from_iter(view.queues.of_share_group(group)) {
-                self.topics.retain_letters_of_queue(Some(principal), queue).await;
-            }
         }
         Ok(changed)
     }
@@ -125,7 +125,8 @@ impl ConfigService {
         change: &SetGroupConfig,
         changed: &GroupConfig,
     ) -> Vec<(String, Risk, MessageCount)> {
-        let settings = changed.queue_settings_for(change.set.keys().chain(&change.unset));
+        let settings = changed
+            .queue_settings_for(change.set.keys().chain(&change.unset), self.node.feature_level());
         let view = self.node.shared_view();
         let mut losses = Vec::new();
         for queue in Vec::from_iter(view.queues.of_share_group(&change.group)) {
@@ -148,13 +149,16 @@ impl ConfigService {
         changed: &GroupConfig,
     ) -> Result<Option<DeadLetterRole>, BrokerError> {
         let keys = || change.set.keys().chain(&change.unset);
-        let settings = changed.queue_settings_for(keys());
+        let settings = changed.queue_settings_for(keys(), self.node.feature_level());
         // Adding the records' contents discloses as much as choosing the topic does.
         let starts_copying = changed.copies_records() && !current.copies_records();
         if settings.is_empty() && !starts_copying {
             return Ok(None);
         }
-        let (target, before) = (changed.dead_letter_topic(), current.queue_settings_for(keys()));
+        let (target, before) = (
+            changed.dead_letter_topic(),
+            current.queue_settings_for(keys(), self.node.feature_level()),
+        );
         let chooses_topic = starts_copying || change.set.contains_key(DEAD_LETTER_TOPIC);
         let mut role = match target.filter(|_| chooses_topic) {
             Some(topic) => {

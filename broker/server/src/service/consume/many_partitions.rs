@@ -86,7 +86,13 @@ impl ConsumeService {
             let handle = self.node.route_partition(topic, &request.topic_id, partition)?;
             let offset = wire_offset(handle.resolve_visible(position, visibility).await?);
             let leader_epoch = Some(handle.leader_epoch());
-            Ok::<_, BrokerError>(CursorPosition { partition, offset, leader_epoch })
+            let removed_tombstones_end = wire_offset(handle.removed_tombstones_end());
+            Ok::<_, BrokerError>(CursorPosition {
+                partition,
+                offset,
+                leader_epoch,
+                removed_tombstones_end,
+            })
         };
         let mut lookups = stream::iter(request.partitions.clone())
             .map(resolve)

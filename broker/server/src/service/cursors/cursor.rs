@@ -39,6 +39,8 @@ pub(crate) struct Cursor {
     pub(crate) epochs: BTreeMap<u32, u64>,
     /// Whether the cursor covers all partitions, including those that are added later.
     pub(crate) covers_all_partitions: bool,
+    /// When the cursor last moved, if its topic can change behind it (`resume.rs`).
+    pub(crate) issued_ms: Option<i64>,
 }
 
 /// A reader's position in one partition.
@@ -59,6 +61,7 @@ impl Cursor {
             next: BTreeMap::new(),
             epochs: BTreeMap::new(),
             covers_all_partitions,
+            issued_ms: None,
         }
     }
 

@@ -80,6 +80,10 @@ impl Lanes {
         }
     }
 
+    pub(super) fn set_issue_time(&mut self, issued_ms: Option<i64>) {
+        self.cursor.issued_ms = issued_ms;
+    }
+
     pub(super) fn cursor(&self) -> &Cursor {
         &self.cursor
     }

@@ -16,6 +16,7 @@ mod lanes;
 mod model;
 mod open;
 pub(super) mod read;
+mod resume;
 pub(super) mod scan;
 pub(super) mod tail;
 mod text;
@@ -49,6 +50,8 @@ pub(crate) struct CursorService {
     consume: Arc<ConsumeService>,
     schema_service: Arc<SchemaService>,
     feeds: Feeds,
+    /// When this process started.
+    started_ms: i64,
 }
 
 impl CursorService {
@@ -72,6 +75,7 @@ impl CursorService {
             consume: Arc::clone(consume),
             schema_service: Arc::clone(schema_service),
             feeds: Feeds::new(),
+            started_ms: shared.clock.wall_ms(),
         })
     }
 }

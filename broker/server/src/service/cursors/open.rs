@@ -54,6 +54,7 @@ impl CursorService {
         }
         let mut cursor = Cursor::new(topic, &found.id, partition.is_none());
         self.resolve_all(&found, &mut cursor, partitions.collect(), position, isolation).await?;
+        cursor.issued_ms = self.issue_time(&found);
         Ok(cursor)
     }
 
@@ -81,7 +82,7 @@ impl CursorService {
             for response in responses.await {
                 match response {
                     Ok(positions) => {
-                        for CursorPosition { partition, offset, leader_epoch } in positions {
+                        for CursorPosition { partition, offset, leader_epoch, .. } in positions {
                             let epoch = leader_epoch.and_then(|it| self.cursor_epoch(it));
                             if unresolved.remove(&partition) {
                                 cursor.set(partition, LogPosition { offset, epoch });
@@ -118,7 +119,7 @@ impl CursorService {
     }
 
     /// Resolves `position` in some or all of the `partitions` that one node leads.
-    async fn resolve_at(
+    pub(super) async fn resolve_at(
         &self,
         topic: &TopicView,
         leader: NodeId,
@@ -146,7 +147,12 @@ impl CursorService {
             let request = first_record(&topic.name, &topic.id, partition, position);
             let (fetched, _) = self.consume.fetch_at_leader(&request, isolation).await?;
             let (offset, leader_epoch) = (first_offset(&fetched), Some(fetched.leader_epoch));
-            Ok::<_, CallError>(CursorPosition { partition, offset, leader_epoch })
+            Ok::<_, CallError>(CursorPosition {
+                partition,
+                offset,
+                leader_epoch,
+                ..Default::default()
+            })
         };
         let lookups = stream::iter(request.partitions).map(fetch_first);
         lookups.buffer_unordered(LOOKUP_CONCURRENCY).boxed().try_collect().await

@@ -113,7 +113,7 @@ impl CursorService {
         bounds: RequestBounds,
     ) -> Result<Vec<(u32, ReadOutcome)>, CallError> {
         let to_wire = |&(partition, LogPosition { offset, epoch }): &(u32, LogPosition)| {
-            CursorPosition { partition, offset, leader_epoch: epoch }
+            CursorPosition { partition, offset, leader_epoch: epoch, ..Default::default() }
         };
         let request = ReadPartitionsRequest {
             topic: topic.name.clone(),

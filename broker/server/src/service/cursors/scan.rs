@@ -18,6 +18,7 @@ use self::forward::Unavailable;
 use self::step::Step;
 use super::CursorService;
 use super::cursor::{Cursor, LogPosition, partition_count};
+use super::read::PartitionSlice;
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::cluster::TopicView;
@@ -186,6 +187,12 @@ impl CursorService {
         let topic = Resource::Topic(&cursor.topic);
         self.authorizer.authorize(principal, Right::Consume, topic)?;
         let found = self.check_cursor(cursor).await?;
+        if direction == ScanDirection::Forward {
+            let resets = Box::pin(self.find_resets(&found, cursor)).await?;
+            if !resets.is_empty() {
+                return Ok(self.page_of_resets(&found, cursor, &resets));
+            }
+        }
         let scan = Scan { principal, topic: &found, decoder, filter };
         let Some(rate) = self.quotas.rate(principal, Limit::ConsumeBytes) else {
             return self.read_page(cursor, direction, bounds, scan, None).await;
@@ -205,6 +212,25 @@ impl CursorService {
         let returned: u64 = page.records.iter().map(|(_, it)| it.stored.encoded_len() as u64).sum();
         self.quotas.reconcile(prepaid, || returned + meter.rejected_bytes.into_inner());
         Ok(page)
+    }
+
+    fn page_of_resets(
+        &self,
+        topic: &TopicView,
+        cursor: &Cursor,
+        resets: &[PartitionSlice],
+    ) -> Page {
+        let mut cursor = Cursor { issued_ms: self.issue_time(topic), ..cursor.clone() };
+        resets.iter().for_each(|reset| cursor.set(reset.partition, reset.next));
+        Page {
+            records: Vec::new(),
+            cursor,
+            scanned: 0,
+            lost: resets.iter().map(|it| (it.partition, it.from, it.next.offset)).collect(),
+            unavailable: Vec::new(),
+            is_exhausted: false,
+            memory: Reservation::default(),
+        }
     }
 
     async fn read_page(
@@ -293,13 +319,17 @@ impl CursorService {
         let bytes_max = quota.unwrap_or(usize::MAX).min(PAGE_BYTES_MAX);
         let records = merge(&mut lanes, direction, bounds.records_max, bytes_max);
         let is_exhausted = lanes.iter().all(|lane| lane.is_exhausted && lane.matched.is_empty());
-        let mut cursor = cursor.clone();
+        let mut next = cursor.clone();
         for lane in &lanes {
-            cursor.set(
+            next.set(
                 lane.partition,
                 LogPosition { offset: lane.resume_offset(direction), ..lane.next },
             );
         }
+        if next.next != cursor.next {
+            next.issued_ms = self.issue_time(scan.topic);
+        }
+        let cursor = next;
         let page = Page { records, cursor, scanned, lost, unavailable, is_exhausted, memory };
         Ok(AssemblyOutcome::Page(Box::new(page)))
     }

@@ -43,6 +43,8 @@ pub(crate) struct Tail {
     principal: Principal,
     topic: Arc<TopicView>,
     lanes: Lanes,
+    /// The gaps that were found behind the cursor at the start, and are still to be reported.
+    resets: Vec<PartitionSlice>,
     feed: FeedHandle,
     head_changes: watch::Receiver<u64>,
     views: watch::Receiver<Arc<SharedView>>,
@@ -75,11 +77,12 @@ impl CursorService {
         self: &Arc<Self>,
         principal: &Principal,
         cursor: Cursor,
-    ) -> Result<Tail, BrokerError> {
+    ) -> Result<Tail, CallError> {
         self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
         let views = self.node.watch_shared_view();
         let topic = self.check_cursor(&cursor).await?;
         check_reachable(&self.node, &topic).await?;
+        let resets = Box::pin(self.find_resets(&topic, &cursor)).await?;
         let mut leader_checks = tokio::time::interval(CHECK_INTERVAL);
         leader_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let feed = self.join_feed(&topic);
@@ -91,6 +94,7 @@ impl CursorService {
             principal: principal.clone(),
             topic,
             lanes,
+            resets,
             feed,
             head_changes,
             views,
@@ -215,6 +219,16 @@ impl Tail {
         bytes_max: usize,
     ) -> Result<PartitionSlice, CallError> {
         self.lanes.advance_to(None);
+        if let Some(reset) = self.resets.pop() {
+            // No read has started yet. The old time stays until the reader has seen every reset.
+            let mut cursor = self.lanes.cursor().clone();
+            cursor.set(reset.partition, reset.next);
+            if self.resets.is_empty() {
+                cursor.issued_ms = self.service.issue_time(&self.topic);
+            }
+            self.lanes = Lanes::new(cursor, &self.feed.feed().heads.lock());
+            return Ok(reset);
+        }
         loop {
             self.apply_events()?;
             if !self.lanes.has_work() {
@@ -233,6 +247,7 @@ impl Tail {
             let reads_ahead = purpose != Purpose::Probe && prepaid.amount().is_none();
             self.start_reads(if reads_ahead { usize::MAX } else { bytes_max });
             let Some(slice) = slice else { continue };
+            self.lanes.set_issue_time(self.service.issue_time(&self.topic));
             self.uncounted_partition = (!slice.is_counted).then_some(slice.partition);
             if purpose == Purpose::Deliver {
                 let bytes = || slice.records.iter().map(|it| it.encoded_len() as u64).sum();

@@ -5,9 +5,11 @@
 //! | plain | `ID.17e3.0`, or `ID.p2.17` for partition 2 alone | HTTP, up to 256 partitions |
 //! | compact | `c1_ID_BASE64` | gRPC, and HTTP for more partitions |
 //!
-//! In the plain form, `17e3` is offset 17 in leader epoch 3. The compact form holds, as varints,
+//! In the plain form, `17e3` is offset 17 in leader epoch 3, and a final `.tMS` is the time of issue.
+//! The compact form holds, as varints,
 //! the first partition plus one (0 if the cursor covers all) and the number of partitions. The
-//! offsets follow, then the epochs plus one (0 if unknown), then a CRC-32C of the ID and all that.
+//! offsets follow, then the epochs plus one (0 if unknown), then any time of issue, then a
+//! CRC-32C of the ID and all that.
 //! Numbers are packed in blocks: the least one, a width in bits, and each one's excess over the
 //! least. Partitions of one topic have similar offsets and epochs, so most need a few bits.
 
@@ -61,6 +63,9 @@ impl Cursor {
                 let _ = write!(text, "e{epoch}");
             }
         }
+        if let Some(issued_ms) = self.issued_ms {
+            let _ = write!(text, ".t{issued_ms}");
+        }
         text
     }
 
@@ -78,6 +83,9 @@ impl Cursor {
             *number = epoch.map_or(0, |(_, epoch)| epoch.saturating_add(1));
         }
         pack(&numbers, &mut body);
+        if let Some(issued_ms) = self.issued_ms {
+            encode_varint(issued_ms.cast_unsigned(), &mut body);
+        }
         body.extend(checksum(&self.topic_id, &body));
         let mut text = [COMPACT_PREFIX, &self.topic_id, "_"].concat();
         URL_SAFE_NO_PAD.encode_string(body, &mut text);
@@ -106,6 +114,9 @@ fn parse_compact(topic: &str, text: &str) -> Option<Cursor> {
     for ((offset, epoch), partition) in offsets.into_iter().zip(epochs).zip(first..=u32::MAX) {
         let offset = i64::try_from(offset).ok()?;
         cursor.set(partition, LogPosition { offset, epoch: epoch.checked_sub(1) });
+    }
+    if !body.is_empty() {
+        cursor.issued_ms = Some(i64::try_from(decode_varint(&mut body).ok()?).ok()?);
     }
     body.is_empty().then_some(cursor)
 }
@@ -153,8 +164,12 @@ fn unpack(input: &mut &[u8], count: usize) -> Option<Vec<u64>> {
 
 fn parse_plain(topic: &str, text: &str) -> Option<Cursor> {
     let (topic_id, rest) = text.split_once('.')?;
+    let (rest, issued_ms) = match rest.split_once(".t") {
+        Some((rest, time)) => (rest, Some(time.parse().ok().filter(|ms| *ms >= 0)?)),
+        None => (rest, None),
+    };
     let one = rest.strip_prefix('p');
-    let mut cursor = Cursor::new(topic, topic_id, one.is_none());
+    let mut cursor = Cursor { issued_ms, ..Cursor::new(topic, topic_id, one.is_none()) };
     match one {
         Some(one) => {
             let (partition, position) = one.split_once('.')?;

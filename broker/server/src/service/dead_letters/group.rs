@@ -1,13 +1,16 @@
 //! The steps of consumer groups: publishes letters to their original partition, and then records
 //! them as returned.
 //!
-//! A copy keeps its headers, which make the workers of other groups skip it. Its idempotency key
+//! A copy keeps its headers, which make the workers of other groups skip it, and gets one that
+//! makes queues skip it. Its idempotency key
 //! covers an interruption before it is recorded, and a concurrent request to another node.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use highwater_wire::dead_letter::{COPY, copy_checksum};
 use highwater_wire::dead_letter::{LOST, OMITTED};
 use highwater_wire::internal::{ProcessLetters, ProcessedLetters};
 use highwater_wire::v1::{self, DeadLetterAction, position::At};
@@ -19,6 +22,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::forwarding::RetryMode;
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
+use crate::groups::dead_letter_topic_of;
 use crate::groups::requeue_group_of;
 use crate::net::InFlight;
 use crate::queues::{
@@ -107,6 +111,7 @@ impl DeadLetterService {
         };
         let mut pass = Pass {
             committed,
+            readers: BTreeMap::new(),
             service: self,
             principal,
             in_flight,
@@ -140,6 +145,8 @@ struct Pass<'a> {
     returned: ReturnedLetters,
     /// The selected group's offsets, if a queue has its name and writes the same headers.
     committed: Vec<v1::CommittedOffset>,
+    /// The groups that read each original topic, unless the request allows a copy for all of them.
+    readers: BTreeMap<String, Vec<String>>,
     ends_at: Duration,
     /// The first offset that has not been examined.
     position: i64,
@@ -206,6 +213,9 @@ impl Pass<'_> {
             }
         }
         if request.action() == DeadLetterAction::Redrive {
+            for (letter, ..) in due.iter().filter(|_| !request.republish) {
+                self.find_readers(&letter.original_topic).await?;
+            }
             let valid = due.iter().filter(|it| self.destination(&it.0).is_ok());
             service.offsets.check_may_publish(principal, valid.map(|it| &it.0.original_topic))?;
         }
@@ -234,6 +244,27 @@ impl Pass<'_> {
         // Without progress, the rest is behind an open transaction.
         self.position = if page.next_offset > position { page.next_offset.min(end) } else { end };
         Ok(false)
+    }
+
+    async fn find_readers(&mut self, topic: &str) -> Result<(), CallError> {
+        let Self { service, principal, .. } = *self;
+        if self.readers.contains_key(topic)
+            || service.node.topic(topic, "").is_err()
+            || !service.authorizer.may_see(principal, Resource::Topic(topic))
+        {
+            return Ok(());
+        }
+        let reports = Box::pin(service.group_service.reports_of_topic(principal, topic)).await?;
+        if !reports.failures.is_empty() {
+            let why = format!("cannot find out which other groups read topic '{topic}'");
+            return Err(BrokerError::NotReady { why }.into());
+        }
+        let groups = reports.items.into_iter().map(|report| report.group);
+        self.readers.insert(
+            topic.to_owned(),
+            groups.filter(|it| dead_letter_topic_of(it).is_none()).collect(),
+        );
+        Ok(())
     }
 
     /// Fails for a queue's letter, whose state only that queue has.
@@ -268,6 +299,15 @@ impl Pass<'_> {
             );
             return Err(invalid("republish", why));
         }
+        let mut readers = self.readers.get(origin).into_iter().flatten();
+        if let Some(other) =
+            readers.find(|group| !letter.group.is_empty() && **group != letter.group)
+        {
+            let why = format!(
+                "is required: group '{other}' reads topic '{origin}' too, and may get the copy"
+            );
+            return Err(invalid("republish", why));
+        }
         let original = letter.original.filter(|_| !origin.is_empty() && origin != topic);
         original.ok_or_else(|| {
             invalid("letter", "has no headers that name another topic as its origin")
@@ -290,7 +330,10 @@ impl Pass<'_> {
             return Err(invalid("letter", "does not contain its event; dismiss it").into());
         }
         let timestamp_ms = original_timestamp_ms(&record_view(record.clone()));
-        let v1::FetchedRecord { key, value, headers, .. } = record;
+        let v1::FetchedRecord { key, value, mut headers, .. } = record;
+        headers.retain(|header| header.key != COPY);
+        let checksum = copy_checksum(key.as_deref(), value.as_deref());
+        headers.push(v1::Header { key: COPY.to_owned(), value: Some(checksum.into()) });
         let event =
             v1::Record { key, value, headers: Vec::new(), timestamp_ms: Some(timestamp_ms) };
         let idempotency_key = Some(self.idempotency_key(letter, original.offset, &event));

@@ -5,6 +5,7 @@
 
 mod group;
 mod queue;
+mod release;
 mod returned;
 mod search;
 mod topic_locks;
@@ -26,6 +27,7 @@ pub(crate) use self::returned::{LetterCounts, ReturnedLetters};
 use super::authorizer::Authorizer;
 use super::consume::ConsumeService;
 use super::error::invalid;
+use super::groups::GroupService;
 use super::invalidation::Invalidation;
 use super::offsets::OffsetService;
 use super::partitions::PartitionService;
@@ -65,6 +67,7 @@ pub(crate) struct DeadLetterService {
     consume: Arc<ConsumeService>,
     produce: Arc<ProduceService>,
     offsets: Arc<OffsetService>,
+    group_service: Arc<GroupService>,
     queue_service: Arc<QueueService>,
     redrives: Redrives,
     statistics_cache: Invalidation,
@@ -77,6 +80,7 @@ impl DeadLetterService {
         consume: &Arc<ConsumeService>,
         produce: &Arc<ProduceService>,
         offsets: &Arc<OffsetService>,
+        group_service: &Arc<GroupService>,
         queue_service: &Arc<QueueService>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -87,6 +91,7 @@ impl DeadLetterService {
             consume: Arc::clone(consume),
             produce: Arc::clone(produce),
             offsets: Arc::clone(offsets),
+            group_service: Arc::clone(group_service),
             queue_service: Arc::clone(queue_service),
             redrives: Redrives::default(),
             statistics_cache: shared.statistics_cache.clone(),

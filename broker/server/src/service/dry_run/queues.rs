@@ -6,13 +6,13 @@ use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{DeleteQueue, SetGroupConfig, UpdateQueue};
 use highwater_wire::v1;
 
-use super::{DryRunService, Run, Settings};
+use super::{DryRunService, Run};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::QueueView;
 use crate::cluster::group_config::adapt_to_level;
 use crate::error::{BrokerError, QueueErrorKind};
-use crate::queues::dead_letter_topic_config;
+use crate::queues::{dead_letter_replicas, dead_letter_topic_config};
 use crate::service::queues::DeadLetterRole;
 use crate::service::queues::definitions::CheckedUpdate;
 use crate::service::{CallError, replication_factor};
@@ -41,8 +41,7 @@ impl DryRunService {
         run.state.apply(&node, Command::CreateQueue(requested.to_image()))?;
         // The configuration of a share group overrides the settings of its new queue.
         self.record_queue(principal, run, &requested);
-        let created = find(run, &requested.name)?;
-        self.retain_letters(principal, run, &created);
+
         Ok(())
     }
 
@@ -52,11 +51,10 @@ impl DryRunService {
         run: &mut Run,
         request: v1::QueueServiceUpdateRequest,
     ) -> Result<(), BrokerError> {
+        let node = self.queue_service.authorize_update(principal, &request).await?;
         let v1::QueueServiceUpdateRequest { name, mut set, unset, .. } = request;
-        let resource = Resource::Queue(&name);
-        let node = self.authorizer.authorize_admin(principal, Operation::ALTER, resource).await?;
         let before = find(run, &name)?;
-        let CheckedUpdate { after, role, affects_letter_retention, .. } =
+        let CheckedUpdate { after, role, .. } =
             self.queue_service.check_update(principal, &before, &set, &unset)?;
         if role == Some(DeadLetterRole::Owner) {
             self.create_letter_topic(principal, run, &after).await?;
@@ -64,9 +62,7 @@ impl DryRunService {
         set.iter_mut().for_each(|(key, value)| value.clone_from(&after.overrides[key]));
         let update = UpdateQueue { name, id: before.id, set, unset, ..UpdateQueue::default() };
         run.state.apply(&node, Command::UpdateQueue(update))?;
-        if affects_letter_retention {
-            self.retain_letters(principal, run, &after);
-        }
+
         Ok(())
     }
 
@@ -98,8 +94,6 @@ impl DryRunService {
         run.state.apply(&self.node, Command::SetGroupConfig(change))?;
         for queue in before.queues.of_share_group(&group) {
             self.record_queue(principal, run, queue);
-            let changed = find(run, &queue.name)?;
-            self.retain_letters(principal, run, &changed);
         }
         Ok(())
     }
@@ -125,15 +119,11 @@ impl DryRunService {
             return Ok(());
         };
         let source = run.state.topic(&queue.topic).ok();
-        let config = source.as_ref().map(|it| dead_letter_topic_config(queue, it));
-        let config = config.unwrap_or_default();
-        // With too few nodes for the source's replicas, 0 selects the cluster's default.
-        let replicas = source.map(|it| replication_factor(&it));
-        let replicas = replicas.filter(|it| self.node.check_new_topic(name, 1, *it).is_ok());
-        run.state.create_topic(&self.node, name, 1, replicas.unwrap_or(0), config.clone())?;
-        // Its settings follow from those of the queue's topic.
-        let is_visible = self.authorizer.may_see_config(principal, &queue.topic);
-        let mut shown = if is_visible { config } else { Settings::new() };
+        let config = dead_letter_topic_config();
+        let view = run.state.shared_view();
+        let replicas = source.map_or(0, |it| dead_letter_replicas(&self.node, &view, name, &it));
+        run.state.create_topic(&self.node, name, 1, replicas, config.clone())?;
+        let mut shown = config;
         let replicas = replication_factor(&*run.state.topic(name)?);
         shown.insert("partitions".to_owned(), 1.to_string());
         shown.insert("replicas".to_owned(), replicas.to_string());

@@ -41,6 +41,7 @@ impl GroupService {
         let mut listed = self.groups.list().await?;
         listed.retain(|it| (it.group_type == GroupType::Share) == (kind == GroupKind::Share));
         let listings = listed.into_iter().map(|listed| v1::GroupListing {
+            idle_ms: u64::try_from(listed.idle_for.as_millis()).unwrap_or(u64::MAX),
             group: listed.group,
             state: state(listed.status).into(),
             members: count(listed.members),

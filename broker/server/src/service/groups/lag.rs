@@ -17,6 +17,7 @@ use highwater_wire::v1;
 
 use super::GroupService;
 use crate::cluster::{GroupId, PartitionView, SharedView};
+use crate::groups::IDLE_AFTER;
 use crate::groups::ObservedGroup;
 use crate::metrics::GroupLag;
 use crate::service::Isolation;
@@ -47,6 +48,8 @@ pub(in crate::service) struct LagCache {
     by_group_and_topic: BTreeMap<(String, String), TopicLag>,
     /// The groups and topics whose lag could not be measured.
     incomplete: BTreeSet<(String, String)>,
+    /// The groups that have been empty for so long that their lag is no news.
+    idle: BTreeSet<String>,
 }
 
 /// A group's lag in one topic.
@@ -211,7 +214,12 @@ impl GroupService {
             self.metrics.set_held_back_records(held.map(|(name, _, it)| (name.clone(), it)));
             cache.refreshed_at = Some(self.clock.monotonic());
         }
-        cache.lags(self.clock.wall_ms())
+        let mut lags = cache.lags(self.clock.wall_ms());
+        // The alert is on the lag in time.
+        lags.iter_mut()
+            .filter(|lag| cache.idle.contains(&lag.group))
+            .for_each(|lag| lag.seconds = None);
+        lags
     }
 
     /// Refreshes the counts in `cache`, without the reads that the lag in time needs.
@@ -232,6 +240,8 @@ impl GroupService {
             cache.incomplete.extend(std::mem::take(&mut cache.by_group_and_topic).into_keys());
             return None;
         };
+        let idle = observed.iter().filter(|(_, group)| group.idle_for >= IDLE_AFTER);
+        cache.idle = idle.map(|(name, _)| name.clone()).collect();
         let positions = positions(view, observed);
         let placements: BTreeMap<GroupId, &PartitionView> =
             positions.iter().map(|it| (it.placement.group, it.placement)).collect();

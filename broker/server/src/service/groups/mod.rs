@@ -7,6 +7,7 @@ pub(super) mod everywhere;
 pub(super) mod holds;
 pub(super) mod kafka_members;
 pub(super) mod lag;
+mod limit;
 mod pending_offsets;
 pub(super) mod progress;
 pub(super) mod reports;

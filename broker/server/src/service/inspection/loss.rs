@@ -4,10 +4,11 @@ mod consumers;
 mod cut;
 mod moves;
 mod queue_settings;
-mod warnings;
+pub(super) mod warnings;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use futures::FutureExt;
 use highwater_wire::v1;
@@ -18,6 +19,7 @@ use self::cut::Cut;
 use super::{InspectionService, in_time};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
+use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{QueueOrder, TopicView};
 use crate::error::BrokerError;
 use crate::findings::{Count, Finding, Kind, sort};
@@ -43,11 +45,26 @@ impl From<Preview> for v1::PreviewLossResponse {
             is_complete: !events.is_partial && losses.iter().all(|it| it.message.is_complete()),
             losses: losses.iter().filter_map(|it| it.message.to_entry()).collect(),
             notes,
+            id: String::new(),
         }
     }
 }
 
+impl Preview {
+    fn of(self, id: String) -> v1::PreviewLossResponse {
+        v1::PreviewLossResponse { id, ..self.into() }
+    }
+}
+
 impl InspectionService {
+    fn topic_id(&self, name: &str) -> String {
+        self.node.topic(name, "").map(|it| it.id.clone()).unwrap_or_default()
+    }
+
+    fn queue_id(&self, name: &str) -> String {
+        self.queue_service.queue(name, 0).map(|it| it.id.to_string()).unwrap_or_default()
+    }
+
     /// Reports what `change` would destroy. It requires `see` on the resource, except that an
     /// update requires its own permissions.
     pub(crate) async fn preview_loss(
@@ -56,17 +73,24 @@ impl InspectionService {
         change: impl Into<Option<Change>>,
     ) -> Result<v1::PreviewLossResponse, CallError> {
         self.authorizer.check_authenticated(principal)?;
-        let preview = match change.into().ok_or_else(|| invalid("change", "is missing"))? {
-            Change::DeleteTopic(name) => self.topic_deletion(principal, &name).boxed().await?,
-            Change::TrimTopic(trim) => self.topic_trim(principal, &trim).boxed().await?,
-            Change::DeleteQueue(name) => self.queue_deletion(principal, &name).boxed().await?,
-            Change::DeleteGroup(name) => self.group_deletion(principal, &name).boxed().await?,
+        Ok(match change.into().ok_or_else(|| invalid("change", "is missing"))? {
+            Change::DeleteTopic(name) => {
+                self.topic_deletion(principal, &name).boxed().await?.of(self.topic_id(&name))
+            }
+            Change::TrimTopic(trim) => {
+                self.topic_trim(principal, &trim).boxed().await?.of(self.topic_id(&trim.topic))
+            }
+            Change::DeleteQueue(name) => {
+                self.queue_deletion(principal, &name).boxed().await?.of(self.queue_id(&name))
+            }
+            Change::DeleteGroup(name) => {
+                self.group_deletion(principal, &name).boxed().await?.into()
+            }
             Change::UpdateTopic(request) => {
                 let plan = self.topics.begin_update(principal, request).await?.plan().await?;
-                return Ok(self.preview_update(principal, &plan).boxed().await?);
+                self.preview_update(principal, &plan).boxed().await?
             }
-        };
-        Ok(preview.into())
+        })
     }
 
     /// Reports what a change of a queue or a group would destroy. It requires the change's
@@ -78,22 +102,26 @@ impl InspectionService {
     ) -> Result<v1::PreviewLossResponse, CallError> {
         self.authorizer.check_authenticated(principal)?;
         let change: Option<ConsumerChange> = change.into();
-        let preview = match change {
+        Ok(match change {
             Some(ConsumerChange::CreateQueue(request)) => {
-                self.queue_creation(principal, request).boxed().await?
+                self.queue_creation(principal, request).boxed().await?.into()
             }
             Some(ConsumerChange::UpdateQueue(request)) => {
-                self.queue_update(principal, request).boxed().await?
+                let id = self.queue_id(&request.name);
+                self.queue_update(principal, request).boxed().await?.of(id)
             }
-            Some(ConsumerChange::SeekQueue(request)) => {
-                self.queue_seek(principal, &request).boxed().await?
-            }
-            Some(ConsumerChange::ResetOffsets(request)) => {
-                self.offset_reset(principal, &request).boxed().await?
-            }
+            Some(ConsumerChange::SeekQueue(request)) => self
+                .queue_seek(principal, &request)
+                .boxed()
+                .await?
+                .of(self.queue_id(&request.queue)),
+            Some(ConsumerChange::ResetOffsets(request)) => self
+                .offset_reset(principal, &request)
+                .boxed()
+                .await?
+                .of(self.topic_id(&request.topic)),
             _ => return Err(invalid("change", "is missing").into()),
-        };
-        Ok(preview.into())
+        })
     }
 
     /// Reports what a planned update of a topic would destroy.
@@ -110,40 +138,88 @@ impl InspectionService {
         {
             let logs = self.logs(principal, &topic).await.into_iter();
             let ranges = logs.map(|(partition, log)| {
-                // Which events compaction will remove is not known in advance.
-                let deleted = deleted_offsets.get(&partition).filter(|_| !deletion.compacts_sooner);
+                // Compaction may remove any event.
+                let deleted = if deletion.compacts_sooner {
+                    Some(&u64::MAX)
+                } else {
+                    deleted_offsets.get(&partition)
+                };
                 let range = log.zip(deleted).map(|(log, deleted)| {
                     log.start..log.start.saturating_add_unsigned(*deleted).min(log.end)
                 });
                 (partition, range)
             });
+            // With the planned settings, the counts of a compacted topic are upper bounds.
+            let topic =
+                Arc::new(TopicView { config: planned.config.clone(), ..TopicView::clone(&topic) });
             let cut = Cut { topic: &topic, ranges: ranges.collect(), deletes_topic: false };
             preview = self.preview_cut(principal, &cut).await;
         }
-        if planned.partitions as usize > topic.partitions.len() {
-            preview.losses.extend(self.order_losses(principal, &topic));
+        if deletion.records > 0 {
+            let note = "an event is deleted together with its segment, so it can stay until the segment's newest event exceeds the limit too";
+            preview.notes.push(note.to_owned());
         }
-        let effect = deletion.summary().unwrap_or_else(|| "deletes no records".to_owned());
+        let mut effects = Vec::from_iter(deletion.summary());
+        if planned.partitions as usize > topic.partitions.len() {
+            let losses = self.growth_losses(principal, &topic).await;
+            effects
+                .extend((!losses.is_empty()).then(|| "moves keys to other partitions".to_owned()));
+            preview.losses.extend(losses);
+        }
+        let effect = if effects.is_empty() {
+            "deletes no records".to_owned()
+        } else {
+            effects.join(", and ")
+        };
         preview.summary = format!("{effect} in topic '{}'", topic.name);
         let is_partial = deletion.unknown_partitions > 0 || deletion.compacts_sooner;
         preview.events = Count::new(deletion.records, is_partial);
-        Ok(preview.into())
+        Ok(preview.of(topic.id.clone()))
     }
 
-    /// Describes what adding partitions to `topic` does to its queues.
-    pub(crate) fn growth_warnings(&self, principal: &Principal, topic: &str) -> Vec<String> {
+    /// Describes what adding partitions to `topic` breaks.
+    pub(crate) async fn growth_warnings(&self, principal: &Principal, topic: &str) -> Vec<String> {
         let Ok(topic) = self.node.topic(topic, "") else { return Vec::new() };
-        self.order_losses(principal, &topic).into_iter().map(|it| it.message.text()).collect()
+        self.growth_losses(principal, &topic)
+            .await
+            .into_iter()
+            .map(|it| it.message.text())
+            .collect()
     }
 
-    fn order_losses(&self, principal: &Principal, topic: &TopicView) -> Vec<Finding> {
-        let predicate = "can deliver a key's events out of order or at the same time, unless \
-                         publishers are stopped and it is drained before partitions are added";
-        let queues = self.visible_queues(principal, topic);
-        let ordered = queues.iter().filter(|queue| queue.settings.order != QueueOrder::None);
-        ordered
-            .map(|it| Finding::about(Kind::KeyOrder, Resource::Queue(&it.name), predicate))
-            .collect()
+    /// Finds what relies on a key staying in its partition.
+    async fn growth_losses(&self, principal: &Principal, topic: &TopicView) -> Vec<Finding> {
+        let (view, resource) = (self.node.shared_view(), Resource::Topic(&topic.name));
+        let reordering = "can deliver a key's events out of order or at the same time, unless \
+                          publishers are stopped and it is drained before partitions are added";
+        let ordered = view
+            .queues
+            .of_topic(&topic.id)
+            .iter()
+            .filter(|it| it.settings.order != QueueOrder::None);
+        let (visible, hidden): (Vec<_>, Vec<_>) =
+            ordered.partition(|it| self.authorizer.may_see(principal, Resource::Queue(&it.name)));
+        let mut losses = Vec::from_iter(
+            visible
+                .iter()
+                .map(|it| Finding::about(Kind::KeyOrder, Resource::Queue(&it.name), reordering)),
+        );
+        if !hidden.is_empty() {
+            losses.push(Finding::new(
+                Kind::KeyOrder,
+                resource,
+                format!("a queue that you may not see {reordering}"),
+            ));
+        }
+        if TopicConfig::read(&topic.config).compact {
+            let logs = self.logs(principal, topic).await;
+            if !logs.values().all(|log| log.as_ref().is_some_and(Range::is_empty)) {
+                let predicate = "is compacted, so a key that moves keeps its old value in its old partition, \
+                                 where no later value or tombstone replaces it";
+                losses.push(Finding::about(Kind::KeyOrder, resource, predicate));
+            }
+        }
+        losses
     }
 
     async fn topic_deletion(

@@ -5,7 +5,10 @@
 
 pub(super) mod attention;
 mod counts;
+mod gaps;
 mod loss;
+
+pub(crate) use loss::warnings::queue_change;
 mod schedules;
 
 use std::collections::BTreeSet;

@@ -97,7 +97,7 @@ impl Target for ClusterTarget {
                 let request = v1::QueueServiceCreateRequest {
                     name: own_queue_name(group, topic),
                     topic: topic.name.clone(),
-                    settings: GroupConfig::default_queue_settings(),
+                    settings: GroupConfig::default_queue_settings(node.feature_level()),
                     // Where the source has no floor, repeating messages is safer than skipping them.
                     start: Some(v1::Position { at: Some(position::At::Start(position::Start {})) }),
                     start_offsets: floors.iter().map(|(at, it)| (*at, wire_offset(*it))).collect(),

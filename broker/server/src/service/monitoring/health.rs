@@ -182,15 +182,16 @@ impl MonitoringService {
             Kind::SchedulesPaused,
             Vec::from_iter(self.config.schedules.paused.then(|| paused.into())),
         );
-        add(Kind::QueueNotice, self.queue_service.queue_notices(principal));
+
         add(Kind::InternalPlaintext, Vec::from_iter(self.cluster.weak_tls_notice()));
         let unmatched = self.authorizer.unmatched_warnings(view.access.acls.principals());
         add(Kind::UnmatchedPrincipals, Vec::from_iter(unmatched));
         let evasion = self.authorizer.evasion_warning(view.access.acls.principals());
         add(Kind::GroupsClaimOptional, Vec::from_iter(evasion));
-        let unowned = self.queue_service.unowned_dead_letters(principal).into_iter();
-        let short_lived = self.topics.short_lived_dead_letters(principal);
-        add(Kind::DeadLetterNotice, unowned.chain(short_lived).collect());
+        add(
+            Kind::DeadLetterNotice,
+            Vec::from_iter(self.queue_service.unowned_dead_letters(principal)),
+        );
         found.extend(self.node.rollback_notice().map(|cause| {
             Kind::UpgradeUnfinalized.of_cluster(cause).remedy([Step::Run("cluster finalize")])
         }));

@@ -15,7 +15,6 @@ use super::groups::GroupService;
 use super::partitions::PartitionService;
 use super::queues::QueueService;
 use super::shared::Shared;
-use super::topics::TopicService;
 use super::transactions::TransactionService;
 use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
@@ -40,7 +39,6 @@ pub(crate) struct MonitoringService {
     cluster: Arc<ClusterService>,
     transaction_service: Arc<TransactionService>,
     group_service: Arc<GroupService>,
-    topics: Arc<TopicService>,
     queue_service: Arc<QueueService>,
     monitor: Monitor,
 }
@@ -52,7 +50,6 @@ impl MonitoringService {
         cluster: &Arc<ClusterService>,
         transaction_service: &Arc<TransactionService>,
         group_service: &Arc<GroupService>,
-        topics: &Arc<TopicService>,
         queue_service: &Arc<QueueService>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -69,7 +66,6 @@ impl MonitoringService {
             cluster: Arc::clone(cluster),
             transaction_service: Arc::clone(transaction_service),
             group_service: Arc::clone(group_service),
-            topics: Arc::clone(topics),
             queue_service: Arc::clone(queue_service),
             monitor: Monitor::new(shared),
         })

@@ -8,7 +8,6 @@ use litemap::LiteMap;
 
 use super::MonitoringService;
 use crate::cluster::{GroupId, METADATA_GROUP};
-use crate::groups::is_dead_letter_topic;
 use crate::metrics::{PartitionFigures, ReplicaFigures, ScrapeFigures, TransactionFigures};
 use crate::replica::PartitionHandle;
 use crate::service::partitions::describe::DescribeFor;
@@ -67,7 +66,7 @@ impl MonitoringService {
     async fn partition_metrics(&self) -> PartitionFigures {
         let view = self.node.shared_view();
         let (mut labels, mut logs) = (Vec::new(), Vec::new());
-        for topic in view.topics.values().filter(|topic| is_dead_letter_topic(&topic.name)) {
+        for topic in view.topics.values().filter(|topic| view.queues.receives_dead_letters(topic)) {
             for (placement, partition) in topic.partitions.iter().zip(0_u32..) {
                 let leader = self.node.replica(placement.group).filter(PartitionHandle::is_leader);
                 if let Some(log) = leader {

@@ -133,7 +133,7 @@ impl OffsetService {
         })
     }
 
-    async fn authorize_reset(
+    pub(crate) async fn authorize_reset(
         &self,
         principal: &Principal,
         request: &v1::ResetOffsetsRequest,

@@ -326,7 +326,8 @@ impl ProduceService {
             timeout: produce_timeout(new.timeout_ms),
         };
         if let Some(key) = key {
-            (batch, header) = self.stamp_key(batch, header, key)?;
+            let fingerprint = required.as_ref().map_or(0, |it| it.fingerprint);
+            (batch, header) = self.stamp_key(batch, header, key, fingerprint)?;
         }
         let expected = required.map(|it| Box::new(it.expected));
         let append = Append { batch, header, acks, conditions, expected };

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, BatchLimits, Compression};
 use highwater_wire::conditions::{SeveralPartitions, check_name, common_partition};
 use highwater_wire::feature_level;
+use highwater_wire::fingerprint::FINGERPRINT_MAX;
 use highwater_wire::partitioner::partition_for_key;
 use highwater_wire::v1;
 use prost::Message;
@@ -39,6 +40,8 @@ pub(crate) struct RequestConditions {
 pub(super) struct ValidConditions {
     pub(super) expected: Expectations,
     pub(super) idempotency_key: Option<String>,
+    /// The caller's hash of the contents, or 0.
+    pub(super) fingerprint: u32,
 }
 
 impl ProduceService {
@@ -48,7 +51,8 @@ impl ProduceService {
         conditions: v1::PublishConditions,
         acks: v1::Acks,
     ) -> Result<ValidConditions, BrokerError> {
-        let v1::PublishConditions { expected_offset, fence, idempotency_key } = conditions;
+        let v1::PublishConditions { expected_offset, fence, idempotency_key, fingerprint } =
+            conditions;
         if acks != v1::Acks::QuorumFsync {
             return Err(invalid("acks", "a batch with conditions needs quorum-fsync".to_owned()));
         }
@@ -63,8 +67,16 @@ impl ProduceService {
         if let Some(key) = &idempotency_key {
             check_name(key).map_err(|why| invalid("idempotency_key", why))?;
         }
+        if fingerprint > FINGERPRINT_MAX || (fingerprint != 0 && idempotency_key.is_none()) {
+            let why = format!("needs an idempotency key, and is at most {FINGERPRINT_MAX}");
+            return Err(invalid("fingerprint", why));
+        }
         self.check_conditions_level()?;
-        Ok(ValidConditions { expected: Expectations { offset, fence }, idempotency_key })
+        Ok(ValidConditions {
+            expected: Expectations { offset, fence },
+            idempotency_key,
+            fingerprint,
+        })
     }
 
     fn check_conditions_level(&self) -> Result<(), BrokerError> {
@@ -82,12 +94,14 @@ impl ProduceService {
         batch: Bytes,
         header: BatchHeader,
         key: &str,
+        fingerprint: u32,
     ) -> Result<(Bytes, BatchHeader), BrokerError> {
         let is_supported = self.node.feature_level() >= feature_level::FINGERPRINTS;
         Ok(match stamped_fingerprint(&header).filter(|_| is_supported) {
             // The node that encoded the batch has stamped it.
             Some(_) if keyed_producer(key).0 == header.producer_id => (batch, header),
             Some(fingerprint) => stamp_fingerprint(&batch, key, fingerprint)?,
+            None if is_supported => stamp_fingerprint(&batch, key, fingerprint)?,
             None => stamp_idempotency_key(&batch, key)?,
         })
     }

@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use highwater_wire::batch::{BATCH_BYTES_MAX, BatchBuilder, BatchError, Compression, HEADER_BYTES};
+use highwater_wire::fingerprint::Fingerprint;
 use highwater_wire::partitioner::partition_for_key;
 use highwater_wire::v1;
 use prost::Message;
@@ -16,7 +17,7 @@ use super::ProduceService;
 use super::size_limits::batch_limits;
 use crate::cluster::topic_config::{TimestampPolicy, TopicConfig, requires_schemas};
 use crate::error::BrokerError;
-use crate::fingerprint::Fingerprint;
+
 use crate::replica::keyed_producer;
 use crate::service::error::PublishError;
 use crate::service::{RequestConditions, count, reject_internal_topic, run_blocking};

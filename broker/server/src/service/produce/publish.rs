@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_wire::batch::{BatchHeader, Compression};
 use highwater_wire::feature_level;
+use highwater_wire::fingerprint::Fingerprint;
 use highwater_wire::v1;
 use prost::Message;
 
@@ -23,7 +24,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::forwarding::RetryMode;
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
-use crate::fingerprint::Fingerprint;
+
 use crate::net::{ByteBudget, InFlight};
 use crate::service::authorizer::audit::AUDIT_TOPIC;
 use crate::service::error::{CallError, PublishError};

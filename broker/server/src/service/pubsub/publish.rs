@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use highwater_wire::batch::BatchError;
 use highwater_wire::conditions::check_name;
+use highwater_wire::fingerprint::Fingerprint;
 use highwater_wire::pubsub::v1::{Position, PublishRequest, PublishResponse};
 use highwater_wire::v1;
 use prost::Message;
@@ -13,7 +14,7 @@ use super::events::{Attributes, to_record};
 use crate::access::Principal;
 use crate::cluster::check_topic_name;
 use crate::error::BrokerError;
-use crate::fingerprint::Fingerprint;
+
 use crate::net::InFlight;
 use crate::service::error::{CallError, PublishError, invalid};
 

@@ -159,7 +159,11 @@ impl ResponseBuilder {
             if self.is_empty() {
                 self.response_bytes = 0;
             }
-            if self.response_bytes >= bytes_max || !self.memory.is_empty() {
+            // A reset is sent alone, so that a cursor lies between it and the next event.
+            if self.response_bytes >= bytes_max
+                || !self.memory.is_empty()
+                || !self.response.resets.is_empty()
+            {
                 return Ok(ResponseEnd::Full);
             }
             if self.unsent.is_none() {

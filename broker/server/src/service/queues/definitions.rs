@@ -33,8 +33,6 @@ pub(in crate::service) struct CheckedUpdate {
     sets_filter: bool,
     /// What the update makes its caller for the queue's dead letters.
     pub(in crate::service) role: Option<DeadLetterRole>,
-    /// Whether the dead-letter topic may now have to keep its events longer.
-    pub(in crate::service) affects_letter_retention: bool,
 }
 
 impl QueueService {
@@ -67,7 +65,6 @@ impl QueueService {
             let settings = queue.overrides.iter().map(|(key, value)| format!(", {key} {value}"));
             let change = format!("created on topic {}{}", queue.topic, String::from_iter(settings));
             self.audit_queue(principal, Operation::CREATE, &queue.name, change);
-            self.topics.retain_letters_of_queue(Some(principal), &queue).await;
         }
         Ok((queue, is_new))
     }
@@ -80,7 +77,7 @@ impl QueueService {
     ) -> Result<v1::QueueServiceCreateResponse, CallError> {
         let creation = self.validate_new_queue(&request).await?;
         let (queue, is_new) = self.store_queue(node, creation, &request).await?;
-        self.topics.retain_letters_of_queue(None, &queue).await;
+
         self.started_queue(&queue, is_new, request.if_not_exists).await
     }
 
@@ -102,14 +99,17 @@ impl QueueService {
     ) -> Result<QueueView, BrokerError> {
         self.queues_view()?;
         reject_internal_topic(&request.topic)?;
-        let queue = QueueView::new(QueueImage {
-            name: request.name.clone(),
-            topic: request.topic.clone(),
-            settings: request.settings.clone(),
-            start: request.start,
-            start_offsets: request.start_offsets.clone(),
-            ..QueueImage::default()
-        })?;
+        let queue = QueueView::new(
+            QueueImage {
+                name: request.name.clone(),
+                topic: request.topic.clone(),
+                settings: request.settings.clone(),
+                start: request.start,
+                start_offsets: request.start_offsets.clone(),
+                ..QueueImage::default()
+            },
+            self.node.feature_level(),
+        )?;
         self.check_filter_level(&queue)?;
         Ok(queue)
     }
@@ -196,27 +196,25 @@ impl QueueService {
         principal: &Principal,
         request: v1::QueueServiceUpdateRequest,
     ) -> Result<v1::QueueServiceUpdateResponse, CallError> {
-        self.update_with(principal, request, None).await
+        // Keeping asks every leader for its offsets, which a validation does not need.
+        let waiting = if request.validate_only { Waiting::Discard } else { Waiting::Keep };
+        self.update_with(principal, request, waiting).await
     }
 
-    /// Without a decision about the `waiting` messages, a changed filter passes over them.
     pub(super) async fn update_with(
         &self,
         principal: &Principal,
         request: v1::QueueServiceUpdateRequest,
-        waiting: Option<Waiting>,
+        waiting: Waiting,
     ) -> Result<v1::QueueServiceUpdateResponse, CallError> {
+        let node = self.authorize_update(principal, &request).await?;
         let v1::QueueServiceUpdateRequest { name, set, unset, validate_only } = request;
-        let node = self
-            .authorizer
-            .authorize_admin(principal, Operation::ALTER, Resource::Queue(&name))
-            .await?;
         let before = self.latest_queue(&name, 0).await?;
-        let CheckedUpdate { after, sets_filter, role, affects_letter_retention } =
+        let CheckedUpdate { after, sets_filter, role } =
             self.check_update(principal, &before, &set, &unset)?;
-        let kept = match waiting.filter(|_| sets_filter) {
-            Some(waiting) => self.change_of_kept(&before, &after, waiting).boxed().await?,
-            None => None,
+        let kept = match sets_filter {
+            true => self.change_of_kept(&before, &after, waiting).boxed().await?,
+            false => None,
         };
         if role == Some(DeadLetterRole::Owner) {
             self.prepare_dead_letter_topic(principal, &after, validate_only).await?;
@@ -240,9 +238,7 @@ impl QueueService {
             self.audit_queue(principal, Operation::ALTER, &name, change);
         }
         let stored = self.queue(&name, before.id)?;
-        if affects_letter_retention {
-            self.topics.retain_letters_of_queue(Some(principal), &stored).await;
-        }
+
         if sets_filter {
             self.pin_settings(&stored).await?;
         }
@@ -270,17 +266,19 @@ impl QueueService {
             self.authorize_retention(principal, &after)?;
         }
         let target = new.dead_letter_target();
+        let only_retention = QueueSettings { retention: old.retention, ..new.clone() } == *old;
         let role = if changes_dead_letter_owner(old, new, set) {
             Some(DeadLetterRole::Owner)
-        } else if self.edits_dead_letters(principal, target, &old.to_map(), &new.to_map()) {
+        } else if !only_retention
+            && self.edits_dead_letters(principal, target, &old.to_map(), &new.to_map())
+        {
             self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&after.topic))?;
             Some(DeadLetterRole::Editor)
         } else {
             None
         };
-        let affects_letter_retention =
-            role == Some(DeadLetterRole::Owner) || new.retention != old.retention;
-        Ok(CheckedUpdate { after, sets_filter, role, affects_letter_retention })
+
+        Ok(CheckedUpdate { after, sets_filter, role })
     }
 
     fn check_filter_level(&self, queue: &QueueView) -> Result<(), BrokerError> {
@@ -328,23 +326,39 @@ impl QueueService {
         self.queue(name, id)
     }
 
-    /// Requires the permission that changing the topic's retention in the same way would take.
+    /// Requires the permission to delete the topic's events, if the queue would delete some.
     pub(in crate::service) fn authorize_retention(
         &self,
         principal: &Principal,
         queue: &QueueView,
     ) -> Result<(), BrokerError> {
-        let operation = match queue.settings.retention {
-            QueueRetention::Topic => return Ok(()),
-            QueueRetention::Hold => Operation::ALTER_CONFIGS,
-            QueueRetention::Acknowledged => Operation::DELETE,
-        };
-        self.authorizer.authorize_operation(
-            principal,
-            operation,
-            Resource::Topic(&queue.topic),
-            Right::Admin,
-        )
+        if queue.settings.retention != QueueRetention::Acknowledged {
+            return Ok(());
+        }
+        let topic = Resource::Topic(&queue.topic);
+        self.authorizer.authorize_operation(principal, Operation::DELETE, topic, Right::Admin)
+    }
+
+    /// Authorizes an update of a queue. The admin of its topic may end its hold, because the queue
+    /// needed no permission to fill that topic's disk.
+    pub(in crate::service) async fn authorize_update(
+        &self,
+        principal: &Principal,
+        request: &v1::QueueServiceUpdateRequest,
+    ) -> Result<Node, BrokerError> {
+        let resource = Resource::Queue(&request.name);
+        let only_ends_hold = request.unset.is_empty()
+            && request.set.iter().all(|(key, value)| key == "retention" && value.trim() == "topic");
+        if only_ends_hold
+            && !self.authorizer.has_permission(principal, Operation::ALTER, resource)
+            && let Some(topic) = self.authorizer.held_topic_of_admin(principal, &request.name)
+        {
+            return self
+                .authorizer
+                .authorize_on_topic(principal, &[Operation::ALTER_CONFIGS], &topic)
+                .await;
+        }
+        self.authorizer.authorize_admin(principal, Operation::ALTER, resource).await
     }
 
     /// Checks that `principal` could write the queue's dead letters itself, and creates their topic
@@ -373,7 +387,7 @@ impl QueueService {
         if validate_only {
             return Ok(());
         }
-        create_dead_letter_topic(&node, name, queue, &*self.queue_topic(queue)?).await
+        create_dead_letter_topic(&node, name, &*self.queue_topic(queue)?).await
     }
 }
 

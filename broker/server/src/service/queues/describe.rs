@@ -36,9 +36,10 @@ const PARTITIONS_WAIT_MAX: Duration = Duration::from_secs(2);
 const NODE_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The states of partitions, from the one that most needs attention to the one that needs none.
-const STATES_BY_URGENCY: [State; 12] = [
+const STATES_BY_URGENCY: [State; 13] = [
     State::LeaderMissing,
     State::Paused,
+    State::Stalled,
     State::TooManyUnacknowledged,
     State::NoWorkers,
     State::BlockedByKeys,
@@ -63,11 +64,17 @@ enum Detail {
 
 /// Adds up the partitions of a described queue.
 pub(crate) fn summarize(described: &v1::QueueServiceGetResponse) -> v1::QueueSummary {
-    let partitions = &described.partitions;
+    v1::QueueSummary {
+        queue: described.queue.clone(),
+        ..summarize_partitions(&described.partitions)
+    }
+}
+
+fn summarize_partitions(partitions: &[v1::QueuePartition]) -> v1::QueueSummary {
     let states = || partitions.iter().map(v1::QueuePartition::state);
     let state = STATES_BY_URGENCY.into_iter().find(|urgent| states().any(|it| it == *urgent));
     v1::QueueSummary {
-        queue: described.queue.clone(),
+        queue: None,
         counts: Some(total_counts(partitions)),
         partitions_missing: count(states().filter(|it| *it == State::LeaderMissing).count()),
         state: state.unwrap_or_default().into(),
@@ -117,7 +124,7 @@ impl QueueService {
         principal: &Principal,
         request: v1::QueueServiceGetRequest,
     ) -> Result<v1::QueueServiceGetResponse, CallError> {
-        self.authorizer.authorize(principal, Right::See, Resource::Queue(&request.name))?;
+        self.authorizer.authorize_queue_overview(principal, &request.name)?;
         let queue = self.find_queue(&request.name, 0).await?;
         if request.definition_only {
             let queue = Some(self.queue_message(&queue));
@@ -132,7 +139,7 @@ impl QueueService {
         principal: &Principal,
         request: v1::DescribeQueueRequest,
     ) -> Result<v1::DescribeQueueResponse, CallError> {
-        self.authorizer.authorize(principal, Right::See, Resource::Queue(&request.name))?;
+        self.authorizer.authorize_queue_overview(principal, &request.name)?;
         let queue = self.find_queue(&request.name, 0).await?;
         Ok(self
             .describe_with_outcomes(&[queue], Detail::Workers, true)
@@ -267,7 +274,7 @@ impl QueueService {
         with_letters: bool,
     ) -> Vec<v1::DescribeQueueResponse> {
         let reports = self.collect_reports(queues, detail, with_letters).await;
-        let merge = |(queue, reports): (&Arc<QueueView>, _)| self.merge_reports(queue, reports);
+        let merge = |(queue, reports): (&Arc<QueueView>, _)| self.merge_reports(queue, reports).0;
         queues.iter().zip(reports).map(merge).collect()
     }
 
@@ -300,13 +307,14 @@ impl QueueService {
         queues.iter().map(parts).collect()
     }
 
-    /// Combines the nodes' reports on a queue.
+    /// Combines the nodes' reports on a queue. If it has stalled, this also returns why.
     fn merge_reports(
         &self,
         queue: &QueueView,
         reports: Vec<DescribedQueue>,
-    ) -> v1::DescribeQueueResponse {
-        let queue = self.queue_message(queue);
+    ) -> (v1::DescribeQueueResponse, Option<String>) {
+        let stall = reports.iter().map(stalls::stall_of).fold(Stall::NONE, Stall::merge);
+        let (view, queue) = (queue, self.queue_message(queue));
         let missing = |partition| v1::QueuePartition {
             partition,
             state: State::LeaderMissing.into(),
@@ -331,9 +339,10 @@ impl QueueService {
                 }
             }
         }
+        let cause = stalls::mark_stalled(view, &mut partitions, stall);
         let workers = merge_workers(workers.into_iter());
         let description = v1::QueueServiceGetResponse { queue: Some(queue), partitions, workers };
-        v1::DescribeQueueResponse { description: Some(description), outcomes }
+        (v1::DescribeQueueResponse { description: Some(description), outcomes }, cause)
     }
 
     /// Describes queues in the partitions that this node leads.
@@ -357,12 +366,14 @@ impl QueueService {
         let calls = futures::stream::iter(calls).buffer_unordered(CONCURRENT_CALLS_MAX);
         let mut calls = calls.take_until(tokio::time::sleep(PARTITIONS_WAIT_MAX)).boxed();
         while let Some((id, result)) = calls.next().await {
-            let Ok(DescribedPartition { partition, outcomes, workers, handled, stall }) = result
+            let Ok(DescribedPartition { partition, outcomes, workers, handled, stall, held_bytes }) =
+                result
             else {
                 continue;
             };
             let report = described.entry(id).or_default();
             stalls::add_partition(report, stall);
+            report.held_bytes += held_bytes;
             let leader_node_id = self.node.id();
             report.handled.insert(partition.partition, handled);
             report.outcomes.insert(partition.partition, outcomes);
@@ -430,8 +441,9 @@ impl QueueService {
         let now_ms = self.clock.wall_ms();
         let figures = queues.iter().filter_map(|queue| {
             let report = described.remove(&queue.id)?;
-            let stalled_for = stalls::stall_of(&report).duration();
-            let DescribedQueue { partitions, outcomes, .. } = report;
+            let stall = stalls::stall_of(&report);
+            let DescribedQueue { mut partitions, outcomes, held_bytes, .. } = report;
+            stalls::mark_stalled(queue, &mut partitions, stall);
             let oldest_ms = partitions.iter().filter_map(|it| it.oldest_timestamp_ms).min();
             let age_ms = oldest_ms.and_then(|it| u64::try_from(now_ms.saturating_sub(it)).ok());
             (!partitions.is_empty()).then(|| QueueFigures {
@@ -440,7 +452,8 @@ impl QueueService {
                 filtered: outcomes.values().map(|it| it.filtered).sum(),
                 states: partitions.iter().map(v1::QueuePartition::state).collect(),
                 oldest_age: Duration::from_millis(age_ms.unwrap_or(0)),
-                stalled_for,
+                stalled_for: stall.duration(),
+                held_bytes,
             })
         });
         figures.collect()
@@ -454,6 +467,7 @@ struct DescribedPartition {
     workers: Vec<v1::QueueWorker>,
     handled: u64,
     stall: Stall,
+    held_bytes: u64,
 }
 
 async fn describe_partition(
@@ -466,7 +480,8 @@ async fn describe_partition(
         partition.progress = Some(led.progress().await?);
     }
     let (handled, stall) = (led.handled().await?, led.stall().await?);
-    Ok(DescribedPartition { partition, outcomes, workers, handled, stall })
+    let held_bytes = led.held_bytes().await?;
+    Ok(DescribedPartition { partition, outcomes, workers, handled, stall, held_bytes })
 }
 
 fn selection(queues: &[Arc<QueueView>], detail: Detail) -> DescribeQueues {

@@ -1,6 +1,7 @@
 //! Changes a queue's filter without losing the messages that are waiting (ADR 99).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use futures::TryStreamExt;
 use highwater_wire::feature_level;
@@ -25,7 +26,7 @@ pub(super) enum Waiting {
 }
 
 impl QueueService {
-    /// Like [`Self::update`], but keeps the waiting messages unless the request discards them.
+    /// Like [`Self::update`], but can discard the waiting messages that a new filter does not match.
     pub(crate) async fn update_filter(
         &self,
         principal: &Principal,
@@ -33,7 +34,7 @@ impl QueueService {
     ) -> Result<v1::QueueServiceUpdateResponse, CallError> {
         let waiting = if request.discard_waiting { Waiting::Discard } else { Waiting::Keep };
         let update = request.update.ok_or_else(|| invalid("update", "is missing"))?;
-        self.update_with(principal, update, Some(waiting)).await
+        self.update_with(principal, update, waiting).await
     }
 
     /// Returns how an update that sets the filter changes the kept filters.
@@ -49,20 +50,32 @@ impl QueueService {
         match waiting {
             // There are no kept filters yet.
             Waiting::Discard if level < feature_level::KEPT_FILTERS => Ok(None),
-            Waiting::Discard => Ok(Some(Kept::Replace(KeptFilterList::default()))),
-            Waiting::Keep if filter.is_none() => Ok(None),
+            Waiting::Discard if level < feature_level::SAFE_QUEUES => {
+                Ok(Some(Kept::Replace(KeptFilterList::default())))
+            }
+            Waiting::Discard => {
+                let kept = before
+                    .kept_filters
+                    .after_discard(filter.as_ref(), &self.waiting_offsets(before).await?)?;
+                Ok(Some(Kept::Replace(KeptFilterList { filters: kept.to_wire() })))
+            }
+            Waiting::Keep if filter.is_none() && !before.kept_filters.has_discarded() => Ok(None),
             Waiting::Keep if loses_nothing && level < feature_level::KEPT_FILTERS => Ok(None),
             // An unchanged filter needs the offsets too, in case another request changes it first.
             Waiting::Keep => {
                 check_feature_level("keeping waiting events", feature_level::KEPT_FILTERS, level)?;
-                Ok(Some(Kept::Keep(self.waiting_offsets(before).await?)))
+                let offsets = KeptFilters::offsets_to_wire(&self.waiting_offsets(before).await?);
+                Ok(Some(Kept::Keep(WaitingOffsets { offsets })))
             }
         }
     }
 
     /// Asks every partition's leader which offsets have the queue's unfinished messages.
-    async fn waiting_offsets(&self, queue: &QueueView) -> Result<WaitingOffsets, CallError> {
-        let Ok(topic) = self.queue_topic(queue) else { return Ok(WaitingOffsets::default()) };
+    async fn waiting_offsets(
+        &self,
+        queue: &QueueView,
+    ) -> Result<BTreeMap<u32, Range<u64>>, CallError> {
+        let Ok(topic) = self.queue_topic(queue) else { return Ok(BTreeMap::new()) };
         let partitions = select_partitions(&topic, None)?;
         let request = Request::Count(CountMessages::default());
         let responses: Vec<_> =
@@ -74,7 +87,20 @@ impl QueueService {
             })?;
             ranges.insert(partition, counted.start_offset..counted.end_offset);
         }
-        Ok(WaitingOffsets { offsets: KeptFilters::offsets_to_wire(&ranges) })
+        Ok(ranges)
+    }
+
+    /// Lets a seek deliver the events that a change of the filter has discarded.
+    pub(super) async fn forget_discards(
+        &self,
+        queue: &QueueView,
+        partition: Option<u32>,
+    ) -> Result<(), CallError> {
+        let filters = queue.kept_filters.after_seek(partition).to_wire();
+        let kept = Some(Kept::Replace(KeptFilterList { filters }));
+        self.node.update_queue(queue, BTreeMap::new(), Vec::new(), None, kept).await?;
+        self.pin_settings(queue).await?;
+        Ok(())
     }
 
     pub(crate) async fn list_kept_filters(

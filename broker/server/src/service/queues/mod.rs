@@ -42,7 +42,6 @@ use super::invalidation::Invalidation;
 use super::quotas::QuotaService;
 use super::schemas::SchemaService;
 use super::shared::Shared;
-use super::topics::TopicService;
 use crate::access::rights::Operation;
 use crate::access::{AuthMethod, Principal, Resource, Right};
 use crate::budget::ReadLimits;
@@ -69,7 +68,6 @@ pub(crate) struct QueueService {
     cluster: Arc<ClusterService>,
     consume: Arc<ConsumeService>,
     schemas: Arc<SchemaService>,
-    topics: Arc<TopicService>,
     statistics_cache: Invalidation,
     queue_workers: ConnectedWorkers,
     subscriptions_end: watch::Sender<bool>,
@@ -82,7 +80,6 @@ impl QueueService {
         cluster: &Arc<ClusterService>,
         consume: &Arc<ConsumeService>,
         schemas: &Arc<SchemaService>,
-        topics: &Arc<TopicService>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: shared.node.clone(),
@@ -98,7 +95,6 @@ impl QueueService {
             cluster: Arc::clone(cluster),
             consume: Arc::clone(consume),
             schemas: Arc::clone(schemas),
-            topics: Arc::clone(topics),
             statistics_cache: shared.statistics_cache.clone(),
             queue_workers: ConnectedWorkers::default(),
             subscriptions_end: watch::Sender::new(false),

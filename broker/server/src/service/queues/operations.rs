@@ -38,6 +38,10 @@ impl QueueService {
     ) -> Result<v1::QueueServiceSeekResponse, CallError> {
         let queue = self.queue_to_operate(principal, &request.queue).await?;
         let position = request.position.unwrap_or_default();
+        if queue.kept_filters.has_discarded() {
+            self.plan_seek(principal, &request).await?;
+            self.forget_discards(&queue, request.partition).await?;
+        }
         let floors = self.seek_unchecked(&queue, request.partition, position).await?;
         let change = match &floors[..] {
             [floor] => format!("moved partition {} to offset {}", floor.partition, floor.offset),

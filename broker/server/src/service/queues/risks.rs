@@ -163,6 +163,7 @@ mod tests {
     use highwater_wire::deletion::DESTRUCTIVE_QUEUE_KEYS;
 
     use super::*;
+    use crate::cluster::FEATURE_LEVEL;
     use crate::cluster::GroupConfig;
 
     /// For each destructive setting, a change from one value to another, and its risk.
@@ -223,7 +224,8 @@ mod tests {
     #[test]
     fn every_group_key_is_harmless_or_sets_queue_settings() {
         for key in GroupConfig::key_names() {
-            let settings = GroupConfig::default().queue_settings_for([key].into_iter());
+            let settings =
+                GroupConfig::default().queue_settings_for([key].into_iter(), FEATURE_LEVEL);
             assert_eq!(settings.is_empty(), HARMLESS_GROUP_KEYS.contains(&key), "classify '{key}'");
         }
     }

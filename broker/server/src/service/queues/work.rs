@@ -188,6 +188,7 @@ impl WorkSession {
             availability: Availability {
                 is_idle: !pull.is_busy_elsewhere,
                 is_last_resort: subscriber == SubscriberState::Unresponsive,
+                job_max: Duration::from_millis(pull.job_ms_max.into()),
                 ..Availability::IDLE
             },
             is_attempted: false,

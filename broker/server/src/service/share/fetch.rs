@@ -362,7 +362,7 @@ impl ShareService {
                 is_response_empty: fetch.records == 0,
                 accepts_last_delivery: !fetch.bounds.merges_responses
                     || source.turns.is_own(self.clock.wall_ms()),
-                is_last_resort: false,
+                ..Availability::IDLE
             },
         };
         let worker = &fetch.session.holder.worker;

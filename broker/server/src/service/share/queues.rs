@@ -56,7 +56,7 @@ impl ShareService {
         let request = v1::QueueServiceCreateRequest {
             name: name.clone(),
             topic: topic.name.clone(),
-            settings: GroupConfig::default_queue_settings(),
+            settings: GroupConfig::default_queue_settings(self.node.feature_level()),
             start: Some(v1::Position { at: Some(start) }),
             if_not_exists: true,
             ..Default::default()

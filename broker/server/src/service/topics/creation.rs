@@ -41,9 +41,22 @@ impl TopicCreation<'_> {
 
     /// Validates the topic without creating it, and returns its summary. The ID is empty.
     pub(crate) fn plan(&self, topic: NewTopic) -> Result<v1::TopicSummary, BrokerError> {
+        let follows_default_replicas = topic.replication_factor == 0;
         let (NewTopic { partitions, config, .. }, replication_factor) = self.validated(topic)?;
         let (name, id) = (self.name.to_owned(), String::new());
-        Ok(v1::TopicSummary { name, id, partitions, replication_factor, config })
+        Ok(v1::TopicSummary {
+            name,
+            id,
+            partitions,
+            replication_factor,
+            config,
+            follows_default_replicas,
+        })
+    }
+
+    /// Returns the summary of the topic that was created.
+    pub(crate) fn summary(&self, topic: &TopicView) -> v1::TopicSummary {
+        super::update::summary(&self.service.node.shared_view(), topic)
     }
 
     pub(crate) async fn create(&self, topic: NewTopic) -> Result<Arc<TopicView>, BrokerError> {

@@ -1,7 +1,6 @@
 //! Administration of topics.
 
 pub(super) mod creation;
-pub(super) mod dead_letter_retention;
 pub(super) mod deletion;
 mod retention_preview;
 pub(super) mod update;
@@ -10,7 +9,6 @@ use std::sync::Arc;
 
 use super::authorizer::Authorizer;
 use super::cluster::ClusterService;
-use super::offsets::OffsetService;
 use super::partitions::PartitionService;
 use super::partitions::topic_lookup::TopicNames;
 use super::shared::Shared;
@@ -30,7 +28,6 @@ pub(crate) struct TopicService {
     authorizer: Arc<Authorizer>,
     partitions: Arc<PartitionService>,
     cluster: Arc<ClusterService>,
-    offsets: Arc<OffsetService>,
 }
 
 impl TopicService {
@@ -38,7 +35,6 @@ impl TopicService {
         shared: &Shared,
         partitions: &Arc<PartitionService>,
         cluster: &Arc<ClusterService>,
-        offsets: &Arc<OffsetService>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: shared.node.clone(),
@@ -50,7 +46,6 @@ impl TopicService {
             authorizer: Arc::clone(&shared.authorizer),
             partitions: Arc::clone(partitions),
             cluster: Arc::clone(cluster),
-            offsets: Arc::clone(offsets),
         })
     }
 }

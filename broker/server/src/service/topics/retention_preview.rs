@@ -55,22 +55,19 @@ fn effect_of_change(
         && (deletion.starts_compaction
             || new.delete_retention_ms < old.delete_retention_ms
             || new.min_compaction_lag_ms < old.min_compaction_lag_ms);
-    // Compacted segments age by their records' timestamps, which can be much older than their
-    // append times. Leaders cannot count the effect of that in advance.
-    let ages_by_timestamp = deletion.starts_compaction && new.delete && new.retention_ms.is_some();
+
     let is_dropping = |it: TieringConfig| !it.is_enabled && it.deletes_on_disable;
     let drops_remote = was_tiered
         && is_dropping(TieringConfig::read(planned))
         && !is_dropping(TieringConfig::read(current));
-    deletion.lowers_retention =
-        drops_remote || retention_ms.is_some() || retention_bytes.is_some() || ages_by_timestamp;
+    deletion.lowers_retention = drops_remote || retention_ms.is_some() || retention_bytes.is_some();
     let limits = PreviewRetentionRequest {
         group_ids: Vec::new(),
         retention_ms,
         retention_bytes,
         drops_remote,
     };
-    (deletion, (deletion.lowers_retention && !ages_by_timestamp).then_some(limits))
+    (deletion, deletion.lowers_retention.then_some(limits))
 }
 
 impl TopicService {

@@ -13,6 +13,8 @@ use super::TopicService;
 use super::creation::split;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
+use crate::cluster::QueueOrder;
+use crate::cluster::SharedView;
 use crate::cluster::topic_config::TieringConfig;
 use crate::cluster::{self, Node, TopicView, topic_config};
 use crate::error::{Argument, BrokerError};
@@ -20,13 +22,14 @@ use crate::service::partitions::describe::DescribeFor;
 use crate::service::{NodeId, count, is_internal, reject_internal_topic, replication_factor};
 
 /// Returns a topic's entry in a topic list.
-pub(crate) fn summary(topic: &TopicView) -> v1::TopicSummary {
+pub(crate) fn summary(view: &SharedView, topic: &TopicView) -> v1::TopicSummary {
     v1::TopicSummary {
         name: topic.name.clone(),
         id: topic.id.clone(),
         partitions: count(topic.partitions.len()),
         replication_factor: replication_factor(topic),
         config: topic.config.clone(),
+        follows_default_replicas: view.follows_default_replicas(&topic.name),
     }
 }
 
@@ -57,12 +60,20 @@ impl TopicUpdate<'_> {
         Ok((topic.partitions.len(), replication_factor(&topic)))
     }
 
+    /// Whether the topic has a queue that delivers in order.
+    pub(crate) fn has_ordered_queue(&self) -> bool {
+        let view = self.service.node.shared_view();
+        let queues =
+            view.topics.get(&self.request.name).map(|topic| view.queues.of_topic(&topic.id));
+        queues.unwrap_or_default().iter().any(|queue| queue.settings.order != QueueOrder::None)
+    }
+
     /// Validates the update without applying it.
     pub(crate) async fn plan(&self) -> Result<UpdatePlan, BrokerError> {
         let Self { service, principal, .. } = *self;
         let mut request = self.request.clone();
         let topic = service.check_update(&mut request)?;
-        let mut planned = summary(&topic);
+        let mut planned = summary(&service.node.shared_view(), &topic);
         if request.partitions > planned.partitions {
             service.node.check_partitions_limit(request.partitions - planned.partitions)?;
         }
@@ -71,8 +82,10 @@ impl TopicUpdate<'_> {
         let (deletion, deleted_offsets) =
             service.preview_deletion(principal, &topic, &planned.config).await;
         service.check_mirror_keeps_records(&topic, &deletion)?;
-        let current =
-            service.authorizer.may_see_config(principal, &topic.name).then(|| summary(&topic));
+        let current = service
+            .authorizer
+            .may_see_config(principal, &topic.name)
+            .then(|| summary(&service.node.shared_view(), &topic));
         if current.is_none() {
             planned.config = request.set;
         }
@@ -105,8 +118,9 @@ impl TopicService {
     ) -> Result<Vec<v1::TopicSummary>, BrokerError> {
         let cluster = self.cluster.current_cluster(principal)?;
         let topics = cluster.topics().filter(|it| include_internal || !is_internal(&it.name));
+        let view = self.node.shared_view();
         let summaries = topics.map(|topic| {
-            let mut summary = summary(topic);
+            let mut summary = summary(&view, topic);
             if !self.authorizer.may_see_config(principal, &topic.name) {
                 summary.config.clear();
             }
@@ -263,7 +277,7 @@ impl TopicService {
             node.add_assigned_partitions(&name, partitions, assignment).await?;
         }
         self.authorizer.audit_change(principal, Resource::Topic(&name).to_string(), change);
-        self.retain_letters_of_topic(principal, &before).await;
+
         Ok(warning)
     }
 }

@@ -43,7 +43,11 @@ pub(super) fn read(
     let idempotency_key =
         idempotency_key(headers).map_err(|why| HttpError::invalid(IDEMPOTENCY_KEY, why))?;
     let has_any = expected_offset.is_some() || idempotency_key.is_some();
-    Ok(has_any.then_some(v1::PublishConditions { expected_offset, fence: None, idempotency_key }))
+    Ok(has_any.then_some(v1::PublishConditions {
+        expected_offset,
+        idempotency_key,
+        ..Default::default()
+    }))
 }
 
 fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, String> {

@@ -10,6 +10,7 @@ use highwater_wire::v1;
 use highwater_wire::v1::loss_service_preview_request::Change;
 use serde::{Deserialize, Serialize};
 
+use super::consent::{DELETE_RECORDS, with_consent};
 use super::query;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
@@ -56,7 +57,8 @@ pub(super) async fn reset(
     request: Request,
 ) -> Result<Response, HttpError> {
     let (head, body) = request.into_parts();
-    let dry_run = Parameters::read(query(&head.uri), &["dry_run"])?.dry_run()?;
+    let parameters = Parameters::read(query(&head.uri), &["dry_run", DELETE_RECORDS])?;
+    let dry_run = parameters.dry_run()?;
     if !dry_run {
         web.check_writable()?;
     }
@@ -75,9 +77,11 @@ pub(super) async fn reset(
         partitions: partitions.unwrap_or_default(),
     };
     let (principal, change) = (&caller.principal, Change::ResetOffsets(request.clone()));
+    if !dry_run {
+        web.service.offsets().authorize_reset(principal, &request).await?;
+    }
     let reset = web.service.offsets().reset_anywhere(principal, request);
-    let (reset, warnings) =
-        web.service.inspection().with_warnings(principal, change, reset).await?;
+    let (reset, warnings) = with_consent(&web, principal, &parameters, change, reset).await?;
     let offsets = reset.offsets.into_iter().map(|it| ResetOffsetView {
         topic: it.topic,
         partition: it.partition,

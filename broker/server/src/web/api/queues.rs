@@ -17,9 +17,11 @@ use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::consent::{DELETE_RECORDS, with_consent};
 use super::listing::page_size;
 use super::topics::{null_keys, settings};
 use super::{QUEUES_PATH, query};
+use crate::service::queue_change;
 use crate::service::queue_status;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::URL_ENCODE_SET;
@@ -235,7 +237,7 @@ pub(super) async fn create(
 ) -> Result<Response, HttpError> {
     web.check_writable()?;
     let (head, body) = request.into_parts();
-    Parameters::read(query(&head.uri), &[])?;
+    let parameters = Parameters::read(query(&head.uri), &[DELETE_RECORDS])?;
     let body: QueueSpec = web.read_json(&head.headers, body).await?;
     let name = utf8_percent_encode(&body.name, URL_ENCODE_SET).to_string();
     let request = v1::QueueServiceCreateRequest {
@@ -250,8 +252,7 @@ pub(super) async fn create(
     };
     let (principal, change) = (&caller.principal, Change::CreateQueue(request.clone()));
     let create = web.service.queues().create(principal, request);
-    let (created, warnings) =
-        web.service.inspection().with_warnings(principal, change, create).await?;
+    let (created, warnings) = with_consent(&web, principal, &parameters, change, create).await?;
     let location = format!("{}{QUEUES_PATH}/{name}", forwarded::prefix(&head.headers));
     let headers = [(header::LOCATION, location)];
     let view = DefinitionView { warnings, ..DefinitionView::from(created.queue) };
@@ -266,21 +267,17 @@ pub(super) async fn change(
 ) -> Result<Response, HttpError> {
     web.check_writable()?;
     let (head, body) = request.into_parts();
-    let keeps_waiting =
-        Parameters::read(query(&head.uri), &[KEEP_WAITING])?.safeguard(KEEP_WAITING)?;
+    let parameters = Parameters::read(query(&head.uri), &[KEEP_WAITING, DELETE_RECORDS])?;
+    let discards_waiting =
+        parameters.text(KEEP_WAITING).is_some() && !parameters.safeguard(KEEP_WAITING)?;
     let body: QueueChange = web.read_json(&head.headers, body).await?;
     let (set, unset) = (settings(&body.settings)?, null_keys(&body.settings));
     let request = v1::QueueServiceUpdateRequest { name, set, unset, validate_only: false };
-    let (inspection, principal) = (web.service.inspection(), &caller.principal);
-    let (updated, warnings) = if keeps_waiting {
-        let mut keeping = v1::QueueFilterServiceUpdateRequest::default();
-        keeping.update = Some(request);
-        inspection.update_filter_with_warnings(principal, keeping).await?
-    } else {
-        let change = Change::UpdateQueue(request.clone());
-        let update = web.service.queues().update(principal, request).boxed();
-        inspection.with_warnings(principal, change, update).await?
-    };
+    let (principal, change) = (&caller.principal, queue_change(&request, discards_waiting));
+    let mut with_decision = v1::QueueFilterServiceUpdateRequest::default();
+    (with_decision.update, with_decision.discard_waiting) = (Some(request), discards_waiting);
+    let update = web.service.queues().update_filter(principal, with_decision).boxed();
+    let (updated, warnings) = with_consent(&web, principal, &parameters, change, update).await?;
     Ok(Json(DefinitionView { warnings, ..DefinitionView::from(updated.queue) }).into_response())
 }
 

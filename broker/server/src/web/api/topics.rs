@@ -14,6 +14,7 @@ use highwater_wire::views::topic::TopicSummaryView;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::consent::{DELETE_RECORDS, reject_losses};
 use super::listing::Selection;
 use super::{TOPICS_PATH, query};
 use crate::service::{UpdatePlan, offset_range, topic_config};
@@ -23,8 +24,7 @@ use crate::web::parameters::Parameters;
 use crate::web::{Web, forwarded};
 
 const LIST_PARAMETERS: [&str; 4] = ["prefix", "from", "max", "internal"];
-/// The parameter that confirms a change which deletes records.
-const DELETE_RECORDS: &str = "delete_records";
+
 #[cfg(test)]
 const PARTITION_STATES: [&str; 5] =
     ["healthy", "under-replicated", "quarantined", "leaderless", "unknown"];
@@ -246,7 +246,7 @@ pub(super) async fn change(
         if let Some(partitions) = partitions
             && partitions.get() as usize > update.size()?.0
         {
-            warnings = service.inspection().growth_warnings(principal, &name);
+            warnings = service.inspection().growth_warnings(principal, &name).await;
         }
         warnings.extend(update.apply().await?);
     }
@@ -301,11 +301,10 @@ async fn check_keeps_records(
     caller: &Caller,
     plan: &UpdatePlan,
 ) -> Result<(), HttpError> {
-    if !plan.deletion.is_destructive() {
+    let preview = web.service.inspection().preview_update(&caller.principal, plan).await?;
+    if !plan.deletion.is_destructive() && preview.losses.is_empty() {
         return Ok(());
     }
-    let preview = web.service.inspection().preview_update(&caller.principal, plan).await?;
-    let summary = preview.losses.iter().fold(preview.summary, |all, it| all + "; " + &it.text);
-    let detail = format!("this change {summary}; to confirm, add {DELETE_RECORDS}=true to the URL");
-    Err(HttpError::new(StatusCode::CONFLICT, "WOULD_DELETE_RECORDS", detail))
+    let summary = std::iter::once(format!("this change {}", preview.summary));
+    reject_losses(&Vec::from_iter(summary.chain(preview.losses.into_iter().map(|it| it.text))))
 }

@@ -26,7 +26,7 @@ async fn only_released_records_return_and_at_most_five_times() {
     assert_eq!(member.take(1).await, [(3, 1)]);
     let request = member.session.fetch_request(0, 1, &[(3, 3, ACCEPT)]);
     assert_eq!(member.send(&request).await.responses[0].partitions[0].acknowledge_error_code, OK);
-    assert_eq!(fixture.client.share_start_offset().await, 4);
+    assert_eq!(fixture.client.share_start_offset().await, 2, "the failed record is stuck");
 
     let (_, metrics) = http_get(fixture.broker.broker.http_addr(), "/metrics").await;
     for line in [

@@ -47,7 +47,7 @@ async fn share_consumer_gets_kept_jobs_after_a_transaction_and_a_compaction() {
     let admin = Client::connect(&broker.broker.client_addr().to_string()).await.unwrap().admin();
     clients.create_topic(TOPIC, 1).await;
     assert_eq!(client.configure_group(&PATIENT).await, OK);
-    create_native_queue(&clients, &[("isolation", "committed"), ("lock", "2h")]).await;
+    create_native_queue(&clients, &[("retention", "topic"), ("lock", "2h")]).await;
 
     publish(&clients, &["superseded", "kept"]).await;
     let (mut aborted, mut committed) = (begin(&client, "a").await, begin(&client, "c").await);

@@ -158,8 +158,10 @@ async fn trim_deletes_exactly_the_events_that_it_showed() {
 async fn deletion_needs_a_confirmation_for_this_very_topic() {
     let site = WebBroker::with_orders(1).await;
     let (clients, path) = (site.broker.clients(), "/topics/orders/delete");
+    let while_empty = hidden_fields(&site.page(path).await);
     clients.publish("orders", 0, &["a", "b"]).await;
     assert_eq!(site.submit(path, "").await, path);
+    assert_eq!(site.submit(path, &while_empty).await, path, "it asks again");
     let settings = "/topics/orders/settings";
     let shorter = hidden_fields(&site.question(settings, "retention.ms=30s").await);
     let question = site.page(path).await;

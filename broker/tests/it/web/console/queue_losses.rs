@@ -36,7 +36,7 @@ async fn console_counts_unmatched_messages_and_offers_to_keep_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_calls_discard_unmatched_messages_and_warn_with_the_count() {
+async fn new_filter_discards_waiting_messages_only_with_consent() {
     const CHARGES: &str = "/v1/queues/charges";
     const WARNING: &str =
         "queue 'charges' passes over 2 waiting events that the new filter does not match";
@@ -49,15 +49,17 @@ async fn released_calls_discard_unmatched_messages_and_warn_with_the_count() {
     assert_eq!((kept.code, kept.json().get("warnings")), (200, None));
     let unchanged = site.send_json("PATCH", CHARGES, &patch("key=x")).await;
     assert_eq!(unchanged.json().get("warnings"), None);
-    let discarded = site.send_json("PATCH", CHARGES, &patch("key=y")).await;
-    assert_eq!(discarded.json()["warnings"], json!([WARNING]));
-    queue.until_counts(|counts| counts.ready == 0).await;
-
-    queue.update(&[], &["filter"]).await.unwrap();
-    site.broker.clients().publish(TOPIC, 0, &["c", "d"]).await;
     let set = map(&[("filter", "key=z")]);
     let request =
         v1::QueueServiceUpdateRequest { name: "charges".into(), set, ..Default::default() };
-    let response = queue.grpc().update(request).await.unwrap();
-    assert_eq!(response.metadata().get(WARNING_KEY).unwrap(), WARNING);
+    assert!(queue.grpc().update(request).await.unwrap().metadata().get(WARNING_KEY).is_none());
+    let discard = format!("{CHARGES}?keep_waiting=false");
+    let unconfirmed = site.send_json("PATCH", &discard, &patch("key=y")).await;
+    assert_eq!(unconfirmed.reason(), (409, "WOULD_DELETE_RECORDS".into()));
+    queue.until_counts(|counts| counts.ready == 2).await;
+
+    let discarded =
+        site.send_json("PATCH", &format!("{discard}&delete_records=true"), &patch("key=y")).await;
+    assert_eq!(discarded.json()["warnings"], json!([WARNING]));
+    queue.until_counts(|counts| counts.ready == 0).await;
 }

@@ -162,7 +162,11 @@ fn needed_filter(
             ranges.push((partition, offsets.start, end));
         }
     }
-    (!ranges.is_empty()).then_some(SavedFilter { filter: kept.filter, ranges })
+    (!ranges.is_empty()).then_some(SavedFilter {
+        filter: kept.filter,
+        discards: kept.discards,
+        ranges,
+    })
 }
 
 /// Limits progress to the saved records. Retention may have passed a queue, and one that delivers

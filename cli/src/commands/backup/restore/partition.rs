@@ -28,7 +28,6 @@ pub(super) struct Contents {
     pub(super) start: i64,
     pub(super) records: u64,
     pub(super) bytes: u64,
-    pub(super) oldest_timestamp_ms: Option<i64>,
 }
 
 /// Reads every file of a saved partition. Reports any damage, and then returns `None`.
@@ -55,7 +54,6 @@ pub(super) async fn check(
         start: start.max(copy.first_offset),
         records: scans.iter().map(|scan| scan.records).sum(),
         bytes: scans.iter().map(|scan| scan.bytes).sum(),
-        oldest_timestamp_ms: scans.iter().filter_map(|scan| scan.oldest_timestamp_ms).min(),
     }))
 }
 

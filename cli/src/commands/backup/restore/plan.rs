@@ -18,7 +18,6 @@ use crate::commands::backup::{
     CONCURRENT_PARTITIONS, enforces_permissions, lacks_permission, warn,
 };
 use crate::commands::topic::warn_if_two_replicas;
-use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::notice;
 
@@ -107,7 +106,10 @@ impl Restorer<'_> {
         for topic in topics {
             let mut config = topic.copy.config.clone();
             let replication_factor = topic.copy.replication_factor.min(nodes);
-            if let Some((key, value)) = settings::fit_to_replicas(&mut config, replication_factor) {
+            if let Some((key, value)) = settings::fit_to_replicas(
+                &mut config,
+                if replication_factor == 0 { nodes } else { replication_factor },
+            ) {
                 warn(format!(
                     "'{}' is restored without {key}={value}: it has too few replicas",
                     topic.name
@@ -340,14 +342,21 @@ impl Restorer<'_> {
             job.config.extend(
                 planned.config.into_iter().filter(|setting| overrides.contains_key(&setting.0)),
             );
-            let (config, contents, now_ms) = (&mut job.config, &job.contents, env::wall_ms());
-            job.held_back =
-                settings::hold_back_retention(config, &defaults, &overrides, contents, now_ms);
+
+            job.held_back = settings::hold_back_retention(
+                &mut job.config,
+                &defaults,
+                &overrides,
+                &job.contents,
+            );
             let possible = job.replication_factor;
             if possible < wanted && job.progress == Progress::New {
                 warn(format!(
                     "'{name}' is restored with replication factor {possible} instead of {wanted}, because only {possible} of the nodes can take replicas"
                 ));
+            }
+            if job.topic.copy.replication_factor == 0 && possible == wanted {
+                job.replication_factor = 0;
             }
         }
         Ok(())

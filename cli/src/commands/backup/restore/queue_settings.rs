@@ -13,7 +13,7 @@ const DEAD_LETTER_TOPIC: &str = "dead_letter_topic";
 /// The settings while a queue is restored: it delivers nothing, deletes nothing, and has room for
 /// every unfinished message.
 const SUSPENDED: [(&str, &str); 3] =
-    [(PAUSED, "true"), (RETENTION, "topic"), ("unacked_max", "10000")];
+    [(PAUSED, "true"), (RETENTION, "hold"), ("unacked_max", "10000")];
 
 /// The brokers' limits on the unfinished deliveries in a partition: of one queue, of all queues
 /// together, and what each may have regardless.

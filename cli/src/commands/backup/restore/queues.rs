@@ -32,7 +32,9 @@ fn new_queue(job: &Job, queue: &SelectedQueue) -> NewQueue {
 
 fn kept_filter(saved: &SavedFilter) -> KeptFilter {
     let offsets = saved.ranges.iter().map(|&(partition, start, end)| (partition, start..end));
-    KeptFilter::new(&saved.filter, offsets.collect())
+    let mut kept = KeptFilter::new(&saved.filter, offsets.collect());
+    kept.discards = saved.discards;
+    kept
 }
 
 impl Restorer<'_> {

@@ -1,5 +1,6 @@
 //! Selects the saved topics to restore, the run that each comes from, and its new name.
 
+use highwater_client::feature_level;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::queue_settings::{fit_unfinished, rename_dead_letter_topics};
@@ -387,7 +388,23 @@ impl SelectedTopic {
 /// Returns the queues of a topic, under their saved names.
 fn queues_of(run: &Run, topic: &str) -> impl Iterator<Item = SelectedQueue> {
     let queues = run.queues.iter().filter(move |(_, saved)| saved.topic == topic);
-    queues.map(|(name, saved)| SelectedQueue { name: name.clone(), saved: saved.clone() })
+    queues.map(|(name, saved)| {
+        let mut saved = saved.clone();
+        if run.feature_level < feature_level::SAFE_QUEUES && name.contains(':') {
+            adopt_share_defaults(&mut saved);
+        }
+        SelectedQueue { name: name.clone(), saved }
+    })
+}
+
+/// Changes a share group's queue as finalizing the upgrade to 0.7.0 does.
+fn adopt_share_defaults(saved: &mut SavedQueue) {
+    if !saved.share_group_config.contains_key("share.isolation.level") {
+        saved.config.remove("isolation");
+    }
+    if let Some(action) = saved.config.get_mut("on_failure").filter(|action| *action == "drop") {
+        "drop-rejected".clone_into(action);
+    }
 }
 
 /// Returns the name of a queue whose topic `source` is restored as `topic`. The original queue may

@@ -105,20 +105,16 @@ pub(super) fn without_tiering(config: &Config, overrides: &Config) -> Option<Con
     (local != *config).then_some(local)
 }
 
-/// Turns off each retention setting that would immediately delete restored records, unless it is
-/// among the `overrides`. Returns those settings with their saved values.
+/// Turns `retention.bytes` off if it would immediately delete restored records, unless it is among
+/// the `overrides`. Returns that setting with its saved value.
 pub(super) fn hold_back_retention(
     config: &mut Config,
     defaults: &Config,
     overrides: &Config,
     partitions: &[Contents],
-    now_ms: i64,
 ) -> Config {
     let limit = |key: &str| config.get(key).or(defaults.get(key))?.parse::<u64>().ok();
-    // Compacted segments expire by their records' timestamps, others by the time of the append.
-    let oldest_ms = partitions.iter().filter_map(|partition| partition.oldest_timestamp_ms).min();
-    let age_ms = oldest_ms.and_then(|oldest| u64::try_from(now_ms.saturating_sub(oldest)).ok());
-    let too_old = limit(RETENTION_MS).filter(|ms| is_compacted(config) && age_ms > Some(*ms));
+
     // A full partition normally exceeds its size limit by up to one segment, so only a larger
     // excess counts.
     let bytes = partitions.iter().map(|partition| partition.bytes).max().unwrap_or(0);
@@ -127,11 +123,9 @@ pub(super) fn hold_back_retention(
 
     let deletes = config.get(POLICY).is_none_or(|policy| policy.contains("delete"));
     let mut held_back = Config::new();
-    for (key, value) in [(RETENTION_MS, too_old), (RETENTION_BYTES, too_large)] {
-        if let Some(value) = value.filter(|_| deletes && !overrides.contains_key(key)) {
-            held_back.insert(key.to_owned(), value.to_string());
-            config.insert(key.to_owned(), UNLIMITED.to_owned());
-        }
+    if let Some(value) = too_large.filter(|_| deletes && !overrides.contains_key(RETENTION_BYTES)) {
+        held_back.insert(RETENTION_BYTES.to_owned(), value.to_string());
+        config.insert(RETENTION_BYTES.to_owned(), UNLIMITED.to_owned());
     }
     held_back
 }
@@ -182,23 +176,14 @@ mod tests {
     #[test]
     fn only_retention_that_would_delete_immediately_is_held_back() {
         let defaults = config(&[(RETENTION_MS, "1000"), ("segment.bytes", "100")]);
-        let contents =
-            [Contents { start: 0, records: 1, bytes: 500, oldest_timestamp_ms: Some(0) }];
-        let held = |saved: &[(&str, &str)], overrides: &[(&str, &str)], now_ms| {
-            hold_back_retention(
-                &mut config(saved),
-                &defaults,
-                &config(overrides),
-                &contents,
-                now_ms,
-            )
+        let contents = [Contents { start: 0, records: 1, bytes: 500 }];
+        let held = |saved: &[(&str, &str)], overrides: &[(&str, &str)]| {
+            hold_back_retention(&mut config(saved), &defaults, &config(overrides), &contents)
         };
-        let both = (POLICY, "compact,delete");
-        assert_eq!(held(&[both], &[], 1001), config(&[(RETENTION_MS, "1000")]));
-        assert_eq!(held(&[both], &[], 1000), config(&[]));
-        assert_eq!(held(&[both], &[(RETENTION_MS, "1000")], 1001), config(&[]));
-        assert_eq!(held(&[(POLICY, "compact")], &[], 1001), config(&[]));
-        assert_eq!(held(&[(RETENTION_BYTES, "400")], &[], 1001), config(&[]));
-        assert_eq!(held(&[(RETENTION_BYTES, "399")], &[], 0), config(&[(RETENTION_BYTES, "399")]));
+        let small = (RETENTION_BYTES, "399");
+        assert_eq!(held(&[small], &[]), config(&[small]));
+        assert_eq!(held(&[small], &[small]), config(&[]));
+        assert_eq!(held(&[small, (POLICY, "compact")], &[]), config(&[]));
+        assert_eq!(held(&[(RETENTION_BYTES, "400")], &[]), config(&[]));
     }
 }

@@ -173,8 +173,9 @@ impl Worker {
         }
     }
 
-    fn query_retention(&self, group: u64, response: oneshot::Sender<RetentionInputs>) {
-        if let Some(replica) = self.replicas.get(&group).filter(|it| it.core.is_leader()) {
+    fn query_retention(&mut self, group: u64, response: oneshot::Sender<RetentionInputs>) {
+        if let Some(replica) = self.replicas.get_mut(&group).filter(|it| it.core.is_leader()) {
+            replica.core.waiting_letters_from = replica.shared.held_letters(&replica.settings);
             let wait_ms = replica.shared.transaction_wait_ms.load(Ordering::Relaxed);
             let now_ms = self.cluster_clock.retention_ms();
             let _ = response.send(replica.core.retention_inputs(wait_ms, now_ms));

@@ -285,7 +285,7 @@ fn follower_that_synced_after_the_leader_is_told_to_rejoin_by_the_next_coordinat
     world.join(NATIVE, 1);
     world.run_for(20);
     assert!(world.members.iter().all(|(client, _)| !client.reads.is_empty()));
-    assert_eq!(world.coordinator.state.summary(GROUP).status, GroupStatus::Stable);
+    assert_eq!(world.coordinator.state.summary(GROUP, Duration::ZERO).status, GroupStatus::Stable);
 }
 
 #[test]
@@ -321,7 +321,7 @@ proptest! {
             prop_assert_eq!(subscribers().map(count).sum::<usize>(), expected, "{:#?}", world.members);
             prop_assert_eq!(clients().map(count).sum::<usize>(), expected, "{:#?}", world.members);
         }
-        let summary = world.coordinator.state.summary(GROUP);
+        let summary = world.coordinator.state.summary(GROUP, Duration::ZERO);
         prop_assert_eq!(summary.members, world.members.len());
         prop_assert_ne!(summary.status, GroupStatus::Rebalancing);
 

@@ -20,6 +20,7 @@ impl InspectionService {
         statistics: &Statistics,
     ) -> Vec<Finding> {
         let mut findings = self.group_letter_findings(principal, statistics).await;
+        findings.extend(Box::pin(self.gap_findings(principal)).await);
         let (view, now_ms) = (self.node.shared_view(), self.clock.wall_ms());
         for group in statistics.groups.iter().filter(|it| !it.tracks_dead_letters()) {
             // The members of a mirrored group run against the source.

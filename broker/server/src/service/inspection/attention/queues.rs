@@ -4,12 +4,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_wire::shell;
 use highwater_wire::stall::STALL_MS;
 use highwater_wire::v1::{self, QueuePartitionState as State};
 
 use super::groups::letter_finding;
 use crate::access::Resource;
 use crate::cluster::{QueueId, QueueView};
+use crate::findings::Step;
 use crate::findings::{Count, Finding, Kind};
 use crate::service::inspection::InspectionService;
 use crate::service::{Isolation, Statistics};
@@ -63,13 +65,13 @@ impl InspectionService {
             if queue.settings.dead_letter_target().is_some() && it.summary.partitions_missing == 0 {
                 with_letters.push(Arc::clone(queue));
             }
-            if counts.ready > 0 && it.summary.state() != State::Paused {
+            if it.summary.state() != State::CaughtUp {
                 with_backlog.push(Arc::clone(queue));
             }
         }
         let (waiting, stalled) = futures::join!(
             self.queue_service.count_waiting_letters(&with_letters),
-            self.stalled_queues(&with_backlog)
+            self.backlog_findings(&with_backlog)
         );
         for (queue, waiting) in with_letters.iter().zip(waiting) {
             let finding = letter_finding(
@@ -83,9 +85,9 @@ impl InspectionService {
         findings
     }
 
-    /// Reports the queues that make no progress, or that wait at a transaction which has been open
-    /// for unusually long.
-    async fn stalled_queues(&self, queues: &[Arc<QueueView>]) -> Vec<Finding> {
+    /// Reports the queues that make no progress, that hold events beyond their retention, or that
+    /// wait at a transaction which has been open for unusually long.
+    async fn backlog_findings(&self, queues: &[Arc<QueueView>]) -> Vec<Finding> {
         let view = self.node.shared_view();
         let report = |kind, name: &str, predicate: &str| {
             Finding::about(kind, Resource::Queue(name), predicate).command("queue describe")
@@ -94,6 +96,9 @@ impl InspectionService {
         let described = self.queue_service.describe_backlogs(queues).await;
         for (queue, backlog) in queues.iter().zip(described) {
             findings.extend(backlog.stall.map(|it| report(Kind::QueueStalled, &queue.name, &it)));
+            if backlog.held_bytes > 0 {
+                findings.push(held_events(queue, backlog.held_bytes));
+            }
             for it in backlog.partitions {
                 if it.state() == State::BlockedByTransaction
                     && let Some(placement) = view.placement(&queue.topic, it.partition)
@@ -114,6 +119,19 @@ impl InspectionService {
         findings.extend(blocked.into_iter().map(|it| report(Kind::QueueBlocked, it, predicate)));
         findings
     }
+}
+
+fn held_events(queue: &QueueView, bytes: u64) -> Finding {
+    let QueueView { name, topic, .. } = queue;
+    let predicate =
+        format!("keeps {bytes} bytes of topic '{topic}' from its retention or compaction");
+    let release = shell::command("queue alter", name, " --retention topic");
+    let delete = shell::command("queue delete", name, "");
+    Finding::about(Kind::QueueHoldsEvents, Resource::Queue(name), &predicate)
+.advise(format!("let its workers finish the events; or give them up with 'broker-cli {release}' or 'broker-cli {delete}'"))
+.remedy([Step::Run(&release)])
+.remedy([Step::Run(&delete)])
+.command("queue describe")
 }
 
 fn assess(name: &str, summary: &v1::QueueSummary, has_expired: bool) -> Vec<Finding> {

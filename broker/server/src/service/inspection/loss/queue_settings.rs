@@ -161,9 +161,10 @@ impl InspectionService {
         let config = TopicConfig::read(&topic.config);
         let mut preview = Preview::default();
         if config.delete {
-            let factor: u64 = if retention == QueueRetention::Hold { 2 } else { 1 };
+            let is_held = retention == QueueRetention::Hold;
+            let factor: u64 = if is_held { 2 } else { 1 };
             let limits = PreviewRetentionRequest {
-                retention_ms: config.retention_ms.map(|limit| limit.saturating_mul(factor)),
+                retention_ms: config.retention_ms.filter(|_| !is_held),
                 retention_bytes: config.retention_bytes.map(|limit| limit.saturating_mul(factor)),
                 ..Default::default()
             };

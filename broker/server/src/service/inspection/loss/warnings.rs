@@ -26,22 +26,8 @@ impl InspectionService {
         Ok((result, warnings))
     }
 
-    /// Updates a queue with a decision about its waiting messages, and warns like
-    /// [`Self::with_warnings`].
-    pub(crate) async fn update_filter_with_warnings(
-        &self,
-        principal: &Principal,
-        request: v1::QueueFilterServiceUpdateRequest,
-    ) -> Result<(v1::QueueServiceUpdateResponse, Vec<String>), CallError> {
-        let mut destructive = request.update.clone().unwrap_or_default();
-        if !request.discard_waiting {
-            destructive.set.remove(QueueSettings::FILTER);
-        }
-        let update = Box::pin(self.queue_service.update_filter(principal, request));
-        self.with_warnings(principal, Change::UpdateQueue(destructive), update).await
-    }
-
-    async fn warnings(
+    /// Describes each loss that `change` would cause, or that could not be ruled out.
+    pub(crate) async fn warnings(
         &self,
         principal: &Principal,
         mut change: Change,
@@ -82,6 +68,19 @@ impl InspectionService {
             request.set.remove(QueueSettings::FILTER);
         }
     }
+}
+
+/// Returns the part of a queue's update that can destroy something. A new filter does so only if
+/// the caller `discards_waiting` messages.
+pub(crate) fn queue_change(
+    update: &v1::QueueServiceUpdateRequest,
+    discards_waiting: bool,
+) -> Change {
+    let mut destructive = update.clone();
+    if !discards_waiting {
+        destructive.set.remove(QueueSettings::FILTER);
+    }
+    Change::UpdateQueue(destructive)
 }
 
 /// Returns whether a change needs a preview.

@@ -191,7 +191,7 @@ impl Machine {
             renewal_interval: RENEWAL_INTERVAL_MAX,
             renew_at: Duration::ZERO,
             deadlines: Deadlines::new(ack_deadline),
-            pulls: Pulls::new(in_flight_max),
+            pulls: Pulls::new(in_flight_max, ack_deadline),
             settlements: Settlements::default(),
         }
     }

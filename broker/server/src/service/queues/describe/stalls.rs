@@ -7,7 +7,7 @@ use highwater_wire::internal::DescribedQueue;
 use highwater_wire::stall::STALL_MS;
 use highwater_wire::v1::{self, QueuePartitionState as State};
 
-use super::{Detail, summarize};
+use super::{Detail, summarize_partitions};
 use crate::access::{Principal, Resource};
 use crate::cluster::QueueView;
 use crate::queues::Stall;
@@ -38,6 +38,8 @@ pub(in crate::service) struct Backlog {
     pub(in crate::service) partitions: Vec<v1::QueuePartition>,
     /// If the queue has stalled: a clause without a subject, which explains why.
     pub(in crate::service) stall: Option<String>,
+    /// What the queue keeps from its topic's retention and compaction.
+    pub(in crate::service) held_bytes: u64,
 }
 
 impl QueueService {
@@ -48,10 +50,13 @@ impl QueueService {
     ) -> Vec<Backlog> {
         let reports = self.collect_reports(queues, Detail::Counts, false).await;
         let describe = |(queue, reports): (&Arc<QueueView>, Vec<DescribedQueue>)| {
-            let stall = reports.iter().map(stall_of).fold(Stall::NONE, Stall::merge);
-            let described = self.merge_reports(queue, reports).description.unwrap_or_default();
-            let stall = explain(&described, stall);
-            Backlog { partitions: described.partitions, stall }
+            let held_bytes = reports.iter().map(|report| report.held_bytes).sum();
+            let (described, stall) = self.merge_reports(queue, reports);
+            Backlog {
+                partitions: described.description.unwrap_or_default().partitions,
+                stall,
+                held_bytes,
+            }
         };
         queues.iter().zip(reports).map(describe).collect()
     }
@@ -64,14 +69,36 @@ impl QueueService {
     }
 }
 
-/// Explains a stall, unless it is short, or another finding has its cause.
-fn explain(queue: &v1::QueueServiceGetResponse, stall: Stall) -> Option<String> {
-    let (summary, stalled_for) = (summarize(queue), stall.duration());
-    let v1::QueueCounts { ready, in_flight, .. } = summary.counts?;
-    if stalled_for < STALL_MIN || ready == 0 {
+/// If the queue has stalled, sets that state in its partitions with ready messages, and returns why.
+pub(super) fn mark_stalled(
+    queue: &QueueView,
+    partitions: &mut [v1::QueuePartition],
+    stall: Stall,
+) -> Option<String> {
+    // The default of `lock_max` says nothing about how long a job takes.
+    let settings = &queue.settings;
+    let job_max =
+        if queue.overrides.contains_key("lock_max") { settings.lock_max } else { settings.lock };
+    if stall.duration() < STALL_MIN.max(job_max) {
         return None;
     }
-    let blocked = queue.partitions.iter().find_map(|it| Some((it.partition, it.blocking_offset?)));
+    let cause = explain(partitions, stall)?;
+    for partition in
+        partitions.iter_mut().filter(|it| it.counts.is_some_and(|counts| counts.ready > 0))
+    {
+        partition.set_state(State::Stalled);
+    }
+    Some(cause)
+}
+
+/// Explains a stall, unless another finding has its cause.
+fn explain(partitions: &[v1::QueuePartition], stall: Stall) -> Option<String> {
+    let summary = summarize_partitions(partitions);
+    let v1::QueueCounts { ready, in_flight, .. } = summary.counts?;
+    if ready == 0 {
+        return None;
+    }
+    let blocked = partitions.iter().find_map(|it| Some((it.partition, it.blocking_offset?)));
     let blocker = blocked.map_or_else(
         || "an earlier event".to_owned(),
         |(partition, offset)| format!("offset {offset} of partition {partition}"),
@@ -91,13 +118,40 @@ fn explain(queue: &v1::QueueServiceGetResponse, stall: Stall) -> Option<String> 
         }
         _ => "its workers are connected, but finish none".to_owned(),
     };
-    let seconds = stalled_for.as_secs();
+    let seconds = stall.duration().as_secs();
     Some(format!("has made no progress for {seconds} s with {ready} ready: {cause}"))
 }
 
 #[cfg(test)]
 mod tests {
+    use highwater_wire::internal::QueueImage;
+
     use super::*;
+    use crate::cluster::FEATURE_LEVEL;
+
+    fn queue(key: &str, value: &str) -> QueueView {
+        let (name, topic, settings) =
+            ("jobs".into(), "orders".into(), [(key.into(), value.into())].into());
+        QueueView::new(QueueImage { name, topic, settings, ..Default::default() }, FEATURE_LEVEL)
+            .unwrap()
+    }
+
+    #[test]
+    fn queue_stalls_only_after_the_time_that_it_allows_a_job() {
+        for key in ["lock", "lock_max"] {
+            let is_stalled = |minutes| {
+                let counts = Some(v1::QueueCounts { ready: 3, in_flight: 1, ..Default::default() });
+                let partition = v1::QueuePartition {
+                    state: State::Flowing.into(),
+                    counts,
+                    ..Default::default()
+                };
+                let stall = Stall { waiting: Duration::from_mins(minutes), ..Stall::NONE };
+                mark_stalled(&queue(key, "10m"), &mut [partition], stall).is_some()
+            };
+            assert_eq!([9, 10].map(is_stalled), [false, true], "{key}");
+        }
+    }
 
     #[test]
     fn stall_is_explained_unless_it_is_short_or_has_its_own_finding() {
@@ -109,9 +163,10 @@ mod tests {
                 blocking_offset: Some(7),
                 ..Default::default()
             };
-            let queue =
-                v1::QueueServiceGetResponse { partitions: vec![partition], ..Default::default() };
-            explain(&queue, stall).unwrap_or_default()
+            let mut partitions = [partition];
+            let cause = mark_stalled(&queue("lock", "30s"), &mut partitions, stall);
+            assert_eq!(partitions[0].state() == State::Stalled, cause.is_some());
+            cause.unwrap_or_default()
         };
         assert_eq!(
             cause(State::Flowing, 2, long),

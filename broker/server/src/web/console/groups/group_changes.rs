@@ -20,6 +20,7 @@ use crate::web::console::Column::{Number, Text};
 use crate::web::console::cluster::findings;
 use crate::web::console::ui::arguments::{OFFSETS, check_topic_id, format_offsets, read_offsets};
 use crate::web::console::ui::form::{Confirmation, Form, confirm};
+use crate::web::console::ui::form::{SHOWN, is_outdated, shown};
 use crate::web::console::ui::text::{count, number, number_if_known, rfc3339};
 use crate::web::console::ui::typed_time;
 use crate::web::console::{PageResult, command, head, redirect, table};
@@ -156,7 +157,7 @@ pub(in crate::web) async fn preview_reset(
     let path = list::path(&group);
     let action = format!("{path}/reset");
     let topic_id = offsets.first().map_or("", |it| &it.topic_id);
-    let shown = format_offsets(offsets.iter().map(|it| (it.partition, it.offset)));
+    let targets = format_offsets(offsets.iter().map(|it| (it.partition, it.offset)));
     let question = Confirmation {
         effect: html! {
             p {
@@ -168,7 +169,7 @@ pub(in crate::web) async fn preview_reset(
         },
         is_destructive: skipped > 0,
         action: &action,
-        fields: &[("topic", topic), ("to", to), ("topic_id", topic_id), (OFFSETS, &shown)],
+        fields: &[("topic", topic), ("to", to), ("topic_id", topic_id), (OFFSETS, &targets)],
         button: "Reset offsets",
         cancel: &path,
     };
@@ -286,7 +287,7 @@ pub(in crate::web) async fn preview_deletion(
         },
         is_destructive: true,
         action: &action,
-        fields: &[],
+        fields: &[(SHOWN, &shown(&preview))],
         button: "Delete group",
         cancel: &path,
     };
@@ -336,7 +337,14 @@ pub(in crate::web) async fn delete(
 ) -> Result<Response, HttpError> {
     web.check_writable()?;
     let body = web.read_body(request.into_body()).await?;
-    Parameters::read(&body.bytes, &[])?;
+    let fields = Parameters::read(&body.bytes, &[SHOWN])?;
+    let change = v1::preview_loss_request::Change::DeleteGroup(group.clone());
+    if is_outdated(
+        &fields,
+        &web.service.inspection().preview_loss(&caller.principal, change).await?,
+    ) {
+        return Ok(redirect(&format!("{}/delete", list::path(&group))));
+    }
     web.service.groups().delete_anywhere(&caller.principal, &group).await?;
     Ok(redirect("/groups?done=deleted"))
 }

@@ -15,6 +15,7 @@ use crate::web::caller::{Caller, PathParams};
 use crate::web::console::cluster::findings;
 use crate::web::console::ui::arguments::{OFFSETS, format_offsets, read_offsets};
 use crate::web::console::ui::form::{Confirmation, confirm};
+use crate::web::console::ui::form::{SHOWN, is_outdated, shown};
 use crate::web::console::ui::paths;
 use crate::web::console::{PageResult, command, redirect};
 use crate::web::http_error::HttpError;
@@ -85,7 +86,7 @@ pub(super) async fn ask_to_delete(
         effect: findings::losses(&preview),
         is_destructive: true,
         action: &paths::queue(&name, "/delete"),
-        fields: &[(QUEUE_ID, &queue.id.to_string())],
+        fields: &[(QUEUE_ID, &queue.id.to_string()), (SHOWN, &shown(&preview))],
         button: "Delete the queue",
         cancel: &paths::queue(&name, ""),
     };
@@ -102,8 +103,15 @@ pub(super) async fn delete(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let fields = web.read_form(request, &[QUEUE_ID]).await?;
+    let fields = web.read_form(request, &[QUEUE_ID, SHOWN]).await?;
     let queue_id = frame::submitted_queue(&web, &caller, &name, &fields).await?.id;
+    let change = Change::DeleteQueue(name.clone());
+    if is_outdated(
+        &fields,
+        &web.service.inspection().preview_loss(&caller.principal, change).await?,
+    ) {
+        return Ok(redirect(&paths::queue(&name, "/delete")));
+    }
     let request = v1::QueueServiceDeleteRequest { name, queue_id };
     web.service.queues().delete(&caller.principal, request).await?;
     Ok(redirect("/queues?done=deleted"))

@@ -8,6 +8,7 @@ use highwater_wire::v1;
 use maud::html;
 
 use super::frame;
+use super::frame::QUEUE_ID;
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::redirect;
@@ -31,7 +32,8 @@ pub(super) async fn change(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let fields = web.read_form(request, &["action", "partition", "offset", CONFIRMED]).await?;
+    let fields =
+        web.read_form(request, &["action", "partition", "offset", CONFIRMED, QUEUE_ID]).await?;
     let (service, principal, queue) = (&web.service, &caller.principal, name.clone());
     let (partition, offset) = (fields.number("partition")?, fields.number("offset")?);
     let selection = Some(v1::QueueSelection {
@@ -57,17 +59,15 @@ pub(super) async fn change(
             changed(service.queues().retry(principal, request).await?.count, "retried")
         }
         ("skip", Some(message)) if fields.text(CONFIRMED).is_none() => {
-            return Ok(ask_to_skip(&web, &caller, &name, message));
+            let queue = frame::definition(&web, &caller, &name).await?;
+            return Ok(ask_to_skip(&web, &caller, &queue, message));
         }
         ("skip", Some(_)) => {
+            frame::submitted_queue(&web, &caller, &name, &fields).await?;
             let request = v1::QueueServiceSkipRequest { queue, selection };
             changed(service.queues().skip(principal, request).await?.count, "skipped")
         }
-        // A page of an older node has this button.
-        ("redrive", None) => {
-            let question = paths::queue(&name, "/dead-letters/confirm?action=redrive&all=true");
-            return Ok(redirect(&question));
-        }
+
         _ => return Err(HttpError::invalid("action", "is not one that the queue's page offers")),
     };
     Ok(redirect(&paths::queue(&name, &format!("?done={outcome}"))))
@@ -76,9 +76,10 @@ pub(super) async fn change(
 fn ask_to_skip(
     web: &Web,
     caller: &Caller,
-    name: &str,
+    queue: &v1::Queue,
     (partition, offset): (u32, i64),
 ) -> Response {
+    let name = &queue.name;
     let (title, page) = (format!("Skip event {partition}:{offset}?"), paths::queue(name, ""));
     let question = Confirmation {
         effect: html! { p {
@@ -90,6 +91,7 @@ fn ask_to_skip(
             ("action", "skip"),
             ("partition", &partition.to_string()),
             ("offset", &offset.to_string()),
+            (QUEUE_ID, &queue.id.to_string()),
             (CONFIRMED, "skip"),
         ],
         button: "Skip event",

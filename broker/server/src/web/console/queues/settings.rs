@@ -18,6 +18,7 @@ use crate::service::QueueSettings;
 use crate::web::api::query;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::ui::form::{CONFIRMED, Form, INITIAL};
+use crate::web::console::ui::form::{SHOWN, is_outdated};
 use crate::web::console::ui::{parts, paths};
 use crate::web::console::{command, done, redirect};
 use crate::web::http_error::HttpError;
@@ -38,10 +39,11 @@ const FAILURE_ACTIONS: Choices = &[
     ("dead-letter", "write a dead letter"),
     ("keep", "keep the event as stuck"),
     ("drop", "drop the event"),
+    ("drop-rejected", "drop a rejected event, and keep any other as stuck"),
 ];
 const RETENTIONS: Choices = &[
-    ("topic", "as the topic decides"),
-    ("hold", "keep unfinished events longer"),
+    ("hold", "keep unfinished events"),
+    ("topic", "let unfinished events expire"),
     ("acknowledged", "delete finished events"),
 ];
 const ISOLATIONS: Choices =
@@ -180,7 +182,7 @@ pub(super) async fn create(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let known = known_fields(&["name", "topic", "from", "order", INITIAL, CONFIRMED]);
+    let known = known_fields(&["name", "topic", "from", "order", INITIAL, CONFIRMED, SHOWN]);
     let fields = web.read_form(request, &known).await?;
     let name = fields.non_empty("name").unwrap_or_default();
     let mut settings = edits(&fields)?.set;
@@ -198,16 +200,15 @@ pub(super) async fn create(
         ..Default::default()
     };
     let created = async {
-        if fields.text(CONFIRMED).is_none() {
-            let change = Change::CreateQueue(request.clone());
-            let preview =
-                web.service.inspection().preview_consumer_loss(&caller.principal, change).await?;
-            if let Some(question) =
+        let change = Change::CreateQueue(request.clone());
+        let preview =
+            web.service.inspection().preview_consumer_loss(&caller.principal, change).await?;
+        if (fields.text(CONFIRMED).is_none() || is_outdated(&fields, &preview))
+            && let Some(question) =
                 settings_losses::ask(&preview, &fields, &known, "/queues", "/queues", false)
-            {
-                let main = html! { h1 { "Create " (name) "?" } (question) };
-                return Ok(web.page(&caller, "/queues", "New queue", main).into_response());
-            }
+        {
+            let main = html! { h1 { "Create " (name) "?" } (question) };
+            return Ok(web.page(&caller, "/queues", "New queue", main).into_response());
         }
         web.service.queues().create(&caller.principal, request).await?;
         Ok::<_, HttpError>(redirect(&paths::queue(name, "?done=created")))
@@ -263,7 +264,7 @@ pub(super) async fn save(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let known = known_fields(&[QUEUE_ID, INITIAL, CONFIRMED]);
+    let known = known_fields(&[QUEUE_ID, INITIAL, CONFIRMED, SHOWN]);
     let fields = web.read_form(request, &known).await?;
     let queue = frame::submitted_queue(&web, &caller, &name, &fields).await?;
     let request = v1::QueueServiceUpdateRequest { name, ..edits(&fields)? };
@@ -286,15 +287,14 @@ async fn ask_or_save(
     let (principal, page) = (&caller.principal, paths::queue(&request.name, "/settings"));
     let can_keep = web.service.cluster().broker_info().feature_level >= feature_level::KEPT_FILTERS;
     let choice = fields.text(CONFIRMED);
-    if choice.is_none() {
-        let change = Change::UpdateQueue(request.clone());
-        let preview = web.service.inspection().preview_consumer_loss(principal, change).await?;
-        if let Some(question) =
+    let change = Change::UpdateQueue(request.clone());
+    let preview = web.service.inspection().preview_consumer_loss(principal, change).await?;
+    if (choice.is_none() || is_outdated(fields, &preview))
+        && let Some(question) =
             settings_losses::ask(&preview, fields, known, &page, &page, can_keep)
-        {
-            let task = frame::task(web, caller, &request.name, "Save the settings?", question);
-            return Ok(task.into_response());
-        }
+    {
+        let task = frame::task(web, caller, &request.name, "Save the settings?", question);
+        return Ok(task.into_response());
     }
     let mut update = v1::QueueFilterServiceUpdateRequest::default();
     update.update = Some(request);

@@ -7,6 +7,7 @@ use super::frame::amount;
 use crate::findings::Kind;
 use crate::web::console::cluster::findings;
 use crate::web::console::ui::form::CONFIRMED;
+use crate::web::console::ui::form::{SHOWN, shown};
 use crate::web::parameters::Parameters;
 
 /// The value of [`CONFIRMED`] that discards the waiting messages which a new filter does not match.
@@ -35,7 +36,10 @@ pub(super) fn ask(
         (Some(count), true) => format!("at least {}", amount(count, "waiting event")),
         (Some(count), false) => amount(count, "waiting event"),
     });
-    let submitted = known.iter().filter_map(|name| Some((*name, fields.text(name)?)));
+    let submitted = known
+        .iter()
+        .filter(|name| ![CONFIRMED, SHOWN].contains(name))
+        .filter_map(|name| Some((*name, fields.text(name)?)));
     Some(html! {
         @if is_destructive { div.notice.bad role="status" { (findings::losses(&others)) } }
         @if let Some(messages) = &unmatched {
@@ -50,6 +54,7 @@ pub(super) fn ask(
         }
         form method="post" action=(action) {
             @for (name, value) in submitted { input type="hidden" name=(name) value=(value); }
+            input type="hidden" name=(SHOWN) value=(shown(preview));
             div.actions {
                 @if unmatched.is_none() {
                     button.danger name=(CONFIRMED) value=(KEEP) { "Continue" }

@@ -17,6 +17,7 @@ fn meaning(state: State) -> (Tone, &'static str) {
             Tone::Bad,
             "A partition has reached unacked_max, and delivers no new event until one of those below is finished.",
         ),
+        State::Stalled => (Tone::Bad, "Events are ready, but the workers finish none."),
         State::NoWorkers => (Tone::Bad, "Events are ready, but no worker is connected."),
         State::Stuck => (Tone::Bad, "Only stuck events remain."),
         State::Paused => (

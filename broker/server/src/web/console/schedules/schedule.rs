@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
+use axum::http::StatusCode;
 use axum::http::Uri;
 use axum::response::Response;
 use highwater_filter::{Filter, Part};
@@ -16,6 +17,7 @@ use crate::web::Web;
 use crate::web::api::query;
 use crate::web::caller::Caller;
 use crate::web::console::events::{decoded, payload};
+use crate::web::console::ui::form::SHOWN;
 use crate::web::console::ui::form::{Confirmation, confirm};
 use crate::web::console::ui::parts::{self, Tone, badge};
 use crate::web::console::ui::paths;
@@ -135,6 +137,12 @@ fn contents(event: &DecodedRecord) -> Html {
     }
 }
 
+/// Tells a schedule from one that has replaced it under the same ID.
+fn identity(schedule: &v1::Schedule, recurring: Option<&v1::RecurrenceStatus>) -> String {
+    let rule = recurring.and_then(|it| it.recurrence.as_ref()).map(describe_recurrence);
+    rule.unwrap_or_else(|| schedule.at_ms.to_string())
+}
+
 pub(super) async fn ask_to_cancel(
     State(web): State<Arc<Web>>,
     caller: Caller,
@@ -151,7 +159,11 @@ pub(super) async fn ask_to_cancel(
         } },
         is_destructive: true,
         action: "/schedule/cancel",
-        fields: &[("id", &schedule.id), ("topic", &schedule.topic)],
+        fields: &[
+            ("id", &schedule.id),
+            ("topic", &schedule.topic),
+            (SHOWN, &identity(&schedule, recurring.as_ref())),
+        ],
         button: if recurring.is_some() { "End the schedule" } else { "Discard the event" },
         cancel: &page,
     };
@@ -170,8 +182,13 @@ pub(super) async fn cancel(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let fields = web.read_form(request, &["id", "topic"]).await?;
+    let fields = web.read_form(request, &["id", "topic", SHOWN]).await?;
     let [id, topic] = ["id", "topic"].map(|it| fields.text(it).unwrap_or_default().to_owned());
+    let now = web.service.schedules().get(&caller.principal, &id, None).await?;
+    if fields.text(SHOWN).is_some_and(|it| it != identity(&now.schedule, now.recurring.as_ref())) {
+        let detail = "nothing was changed: the schedule has been replaced since you were asked";
+        return Err(HttpError::new(StatusCode::CONFLICT, "SCHEDULE_REPLACED", detail));
+    }
     let request = v1::ScheduleServiceCancelRequest { id, topic, request_id: 0 };
     let cancelled = web.service.schedules().cancel(&caller.principal, request, None).await?;
     Ok(redirect(&format!("/schedules?topic={}&done=cancelled", url_encode(&cancelled.topic))))

@@ -19,6 +19,7 @@ use crate::web::console::Column::{Number, Text};
 use crate::web::console::cluster::findings;
 use crate::web::console::ui::arguments::{OFFSETS, check_topic_id, format_offsets, read_offsets};
 use crate::web::console::ui::form::{CONFIRMED, Confirmation, Form, confirm};
+use crate::web::console::ui::form::{SHOWN, is_outdated, shown};
 use crate::web::console::ui::text::number;
 use crate::web::console::ui::{paths, typed_time};
 use crate::web::console::{PageResult, command, head, redirect, table};
@@ -169,7 +170,7 @@ pub(in crate::web) async fn ask_to_delete(
             effect: findings::losses(&preview),
             is_destructive: true,
             action: &paths::topic(&topic, "/delete"),
-            fields: &[(CONFIRMED, &id)],
+            fields: &[(CONFIRMED, &id), (SHOWN, &shown(&preview))],
             button: "Delete topic",
             cancel: &Tab::SETTINGS.path(&topic),
         }))
@@ -184,11 +185,18 @@ pub(in crate::web) async fn delete(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let fields = web.read_form(request, &[CONFIRMED]).await?;
+    let fields = web.read_form(request, &[CONFIRMED, SHOWN]).await?;
     let Some(topic_id) = fields.non_empty(CONFIRMED) else {
         return Ok(redirect(&paths::topic(&topic, "/delete")));
     };
     check_topic_id(topic_id, &web.service.partitions().topic_for(&caller.principal, &topic)?.id)?;
+    let change = Change::DeleteTopic(topic.clone());
+    if is_outdated(
+        &fields,
+        &web.service.inspection().preview_loss(&caller.principal, change).await?,
+    ) {
+        return Ok(redirect(&paths::topic(&topic, "/delete")));
+    }
     web.service.topics().delete(&caller.principal, &topic).await?;
     Ok(redirect("/topics"))
 }

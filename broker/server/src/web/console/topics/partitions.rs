@@ -15,6 +15,7 @@ use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::Column::{Number, Text};
 use crate::web::console::ui::form::{CONFIRMED, Confirmation, Form, confirm};
+use crate::web::console::ui::form::{SHOWN, is_outdated, shown};
 use crate::web::console::ui::paths;
 use crate::web::console::ui::text::{UNKNOWN, count, number, number_if_known, size};
 use crate::web::console::{command, done, head, redirect, table};
@@ -187,7 +188,7 @@ pub(in crate::web) async fn add(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let fields = web.read_form(request, &["partitions", CONFIRMED]).await?;
+    let fields = web.read_form(request, &["partitions", CONFIRMED, SHOWN]).await?;
     let outcome = try_add(&web, &caller, &topic, &fields).await;
     or_form(outcome, &web, &caller, &topic, &fields).await
 }
@@ -207,21 +208,23 @@ async fn try_add(
         let why = format!("must be more than the current {current}; partitions cannot be removed");
         return Err(HttpError::invalid("partitions", why));
     }
-    if fields.boolean(CONFIRMED)? {
+    let preview =
+        web.service.inspection().preview_update(&caller.principal, &update.plan().await?).await?;
+    if fields.boolean(CONFIRMED)? && !is_outdated(fields, &preview) {
         update.apply().await?;
         return Ok(redirect(&format!("{tab}?done=added")));
     }
-    update.plan().await?;
+    let warnings = Vec::from_iter(preview.losses.iter().map(|it| it.text.clone()));
     let content = html! {
         (confirm(&Confirmation {
             effect: html! {
                 "Most keys will map to another partition, so a key's new events can be consumed before its older ones. "
                 strong { "Partitions cannot be removed again." }
-                (deletion::warnings(&web.service.inspection().growth_warnings(&caller.principal, topic)))
+                (deletion::warnings(&warnings))
             },
-            is_destructive: false,
+            is_destructive: !warnings.is_empty(),
             action: &tab,
-            fields: &[("partitions", &partitions.to_string()), (CONFIRMED, "true")],
+            fields: &[("partitions", &partitions.to_string()), (CONFIRMED, "true"), (SHOWN, &shown(&preview))],
             button: "Add partitions",
             cancel: &tab,
         }))
@@ -255,12 +258,16 @@ async fn try_replicate(
         replication_factor: factor,
         validate_only,
     };
-    let changed = web.service.cluster().set_replication_factor(&caller.principal, request).await?;
+    let changed =
+        web.service.cluster().set_replication_factor(&caller.principal, request.clone()).await?;
     if !validate_only {
         return Ok(redirect(&format!("{tab}?done=replication")));
     }
     if changed.changed_partitions == 0 {
-        return Err(HttpError::invalid("replication_factor", "is the current number of replicas"));
+        // There is nothing to ask about, but the number now counts as the user's choice.
+        let request = v1::SetReplicationFactorRequest { validate_only: false, ..request };
+        web.service.cluster().set_replication_factor(&caller.principal, request).await?;
+        return Ok(redirect(&format!("{tab}?done=replication")));
     }
     let current =
         replication_factor(&*web.service.partitions().topic_for(&caller.principal, topic)?);

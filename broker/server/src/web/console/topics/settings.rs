@@ -20,6 +20,7 @@ use crate::web::console::Column::Text;
 use crate::web::console::cluster::findings;
 use crate::web::console::ui::arguments::check_topic_id;
 use crate::web::console::ui::form::{CONFIRMED, Confirmation, Form, INITIAL, confirm};
+use crate::web::console::ui::form::{SHOWN, is_outdated, shown};
 use crate::web::console::ui::paths;
 use crate::web::console::ui::units::{self, UNLIMITED};
 use crate::web::console::{command, done, head, redirect, table};
@@ -264,7 +265,7 @@ pub(in crate::web) async fn save(
     request: Request,
 ) -> Result<Response, HttpError> {
     let keys = || TOPIC_KEYS.iter().map(|key| key.name).chain(TIERING.iter().map(|it| it.0));
-    let known: Vec<&str> = keys().chain([INITIAL, CONFIRMED, TOPIC_ID]).collect();
+    let known: Vec<&str> = keys().chain([INITIAL, CONFIRMED, SHOWN, TOPIC_ID]).collect();
     let fields = web.read_form(request, &known).await?;
     let initial = Parameters::read(fields.text(INITIAL).unwrap_or_default().as_bytes(), &known)?;
     let edit = |key| {
@@ -284,19 +285,19 @@ pub(in crate::web) async fn save(
 }
 
 /// How far a request may take a change.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Step<'a> {
     Preview,
     ApplyIfHarmless,
-    /// The user has agreed to delete records, of the topic with this ID if it is known.
-    Apply(Option<&'a str>),
+    /// The user has agreed to delete records, in the form with these fields.
+    Apply(&'a Parameters),
 }
 
 impl<'a> From<&'a Parameters> for Step<'a> {
     /// A change that was harmless when it was confirmed may delete events by now.
     fn from(fields: &'a Parameters) -> Self {
         match fields.non_empty(CONFIRMED) {
-            Some("delete") => Self::Apply(fields.non_empty(TOPIC_ID)),
+            Some("delete") => Self::Apply(fields),
             _ => Self::ApplyIfHarmless,
         }
     }
@@ -327,21 +328,27 @@ async fn change(
     let plan = update.plan().await?;
     let UpdatePlan { current, planned, deletion, .. } = &plan;
     let (tab, is_destructive) = (Tab::SETTINGS.path(topic), deletion.is_destructive());
-    if let Step::Apply(Some(topic_id)) = step {
-        check_topic_id(topic_id, &planned.id)?;
-    }
-    if matches!((step, is_destructive), (Step::Apply(_), _) | (Step::ApplyIfHarmless, false)) {
+    let preview = web.service.inspection().preview_update(&caller.principal, &plan).await?;
+    let may_apply = match step {
+        Step::Preview => false,
+        Step::ApplyIfHarmless => !is_destructive,
+        Step::Apply(fields) => {
+            check_topic_id(fields.non_empty(TOPIC_ID).unwrap_or(&planned.id), &planned.id)?;
+            !is_outdated(fields, &preview)
+        }
+    };
+    if may_apply {
         update.apply().await?;
         return Ok(redirect(&format!("{tab}?done=saved")));
     }
-    let preview = web.service.inspection().preview_update(&caller.principal, &plan).await?;
+    let shown = shown(&preview);
     let before = current.as_ref().map(|it| topic_config::complete(&it.config)).unwrap_or_default();
     let after = topic_config::complete(&planned.config);
     let confirmed = (CONFIRMED, if is_destructive { "delete" } else { "keep" });
     let fields: Vec<_> = edits
         .iter()
         .map(|(key, typed)| (*key, typed.as_str()))
-        .chain([confirmed, (TOPIC_ID, &planned.id)])
+        .chain([confirmed, (SHOWN, &shown), (TOPIC_ID, &planned.id)])
         .collect();
     let content = html! {
         (table("Changes", html! { table {
@@ -373,7 +380,8 @@ pub(in crate::web) async fn change_retention(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let known: Vec<&str> = SHORT_NAMES.iter().map(|(name, _)| *name).chain([CONFIRMED]).collect();
+    let known: Vec<&str> =
+        SHORT_NAMES.iter().map(|(name, _)| *name).chain([CONFIRMED, SHOWN]).collect();
     let is_preview = request.method().is_safe();
     let fields = match is_preview {
         true => Parameters::read(request.uri().query().unwrap_or_default().as_bytes(), &known)?,

@@ -6,6 +6,8 @@ use std::cell::Cell;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use highwater_wire::consent::Consent;
+use highwater_wire::v1;
 use maud::{Html, Output, ToHtml, html};
 
 use super::layout::Document;
@@ -16,6 +18,19 @@ use crate::web::parameters::Parameters;
 
 /// The field that a [`Confirmation`] adds, and without which a destructive request only asks.
 pub(in crate::web) const CONFIRMED: &str = "confirmed";
+/// The hidden field with the loss that a question has shown.
+pub(in crate::web) const SHOWN: &str = "shown";
+
+/// Returns the value of [`SHOWN`] for a question about `preview`.
+pub(in crate::web) fn shown(preview: &v1::PreviewLossResponse) -> String {
+    Consent::to(&preview.clone().into()).to_string()
+}
+
+/// Returns whether the question that `fields` answer has shown another loss than the `current` one.
+pub(in crate::web) fn is_outdated(fields: &Parameters, current: &v1::PreviewLossResponse) -> bool {
+    let covers = |consent: Consent| consent.covers(&current.clone().into());
+    fields.text(SHOWN).is_some_and(|shown| !Consent::parse(shown).is_some_and(covers))
+}
 /// The field that [`Form::initial`] adds.
 pub(in crate::web) const INITIAL: &str = "initial";
 

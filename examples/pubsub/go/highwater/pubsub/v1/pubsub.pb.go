@@ -245,7 +245,8 @@ type PublishRequest struct {
 	// partial success, and returns the same positions. Use a unique value of at most 255 bytes, such
 	// as a UUID.
 	//
-	// Each partition remembers its last 50,000 keys. After partitions are added to the topic, a
+	// Each partition remembers its last 50,000 keys, and those of the last two minutes.
+	// After partitions are added to the topic, a
 	// repeat may be stored again or rejected.
 	IdempotencyKey string `protobuf:"bytes,3,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	unknownFields  protoimpl.UnknownFields

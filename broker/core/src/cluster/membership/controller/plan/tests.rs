@@ -9,6 +9,7 @@ use highwater_wire::internal::{FinishReassignment, NodeImage, ReassignPartitions
 use super::*;
 use crate::cluster::membership::controller::check_enough_nodes_remain;
 use crate::cluster::metadata::Metadata;
+use crate::cluster::node::DefaultReplicas;
 use crate::cluster::placement::moves::{Stuck, cause};
 use crate::cluster::planner::NodeFacts;
 use crate::cluster::{BalancePolicy, PartitionView, TopicView, command};
@@ -40,7 +41,7 @@ fn cluster(racks: &str, placed: &[&[NodeId]]) -> ClusterState {
         now_ms: 0,
         is_upgrading: false,
         policy: BalancePolicy::default(),
-        internal_replication_factor: 3,
+        default_replicas: DefaultReplicas { internal: 3, topics: 3 },
     }
 }
 

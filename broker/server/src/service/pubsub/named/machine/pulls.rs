@@ -79,6 +79,7 @@ impl Leader {
 #[derive(Debug)]
 pub(super) struct Pulls {
     in_flight_max: usize,
+    job_ms_max: u32,
     leaders: BTreeMap<NodeId, Leader>,
     /// Set while the client holds an event that must run alone.
     alone_until: Option<Duration>,
@@ -89,10 +90,11 @@ pub(super) struct Pulls {
 }
 
 impl Pulls {
-    pub(super) fn new(in_flight_max: usize) -> Self {
+    pub(super) fn new(in_flight_max: usize, ack_deadline: Option<Duration>) -> Self {
         let (leaders, unsent) = Default::default();
         Self {
             in_flight_max,
+            job_ms_max: ack_deadline.map_or(0, |it| it.as_millis().try_into().unwrap_or(u32::MAX)),
             leaders,
             alone_until: None,
             has_declined: false,
@@ -221,6 +223,7 @@ impl Pulls {
             bytes_max: 0,
             wait_ms_max: if kind == Kind::Waiting { WAIT_MS } else { 0 },
             is_busy_elsewhere: self.has_declined,
+            job_ms_max: self.job_ms_max,
         };
         self.unsent.push((node, pull));
     }

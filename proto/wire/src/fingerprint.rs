@@ -2,13 +2,17 @@
 //! idempotency key (ADR 48). Fingerprints are stored, so their input must never change.
 
 use bytes::Buf;
-use highwater_wire::v1;
-use highwater_wire::v1::new_schedule::Time;
 use ring::digest::{Context, SHA256};
+
+use crate::v1;
+use crate::v1::new_schedule::Time;
 
 /// Headers that differ between the attempts of one request.
 pub const TRACE_HEADERS: [&str; 5] =
     ["traceparent", "tracestate", "baggage", "ce_traceparent", "ce_tracestate"];
+
+/// The highest fingerprint. Up to it, each is a valid sequence number for a batch of any size.
+pub const FINGERPRINT_MAX: u32 = 1 << 30;
 
 /// A hash of the contents that were added.
 pub struct Fingerprint(Context);
@@ -49,9 +53,8 @@ impl Fingerprint {
         fingerprint.finish()
     }
 
-    /// Returns a number from 1 to 2^30, which is a valid sequence number for a batch of any size.
-    /// Stored data uses 0 for a missing fingerprint.
-    fn finish(self) -> u32 {
+    /// Returns a number from 1 to [`FINGERPRINT_MAX`]. Stored data uses 0 for a missing fingerprint.
+    pub fn finish(self) -> u32 {
         (self.0.finish().as_ref().get_u32() >> 2) + 1
     }
 

@@ -1,0 +1,48 @@
+//! Another cluster's claim on this node's address and ID. See [`super::claims`].
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Claim {
+    /// Whether `held` is set. Every request reads it.
+    is_held: AtomicBool,
+    /// The claiming cluster, and when its claim ends.
+    held: Mutex<Option<(String, Duration)>>,
+}
+
+impl Claim {
+    /// Returns why this node does not serve clients, and the way out, if it is claimed.
+    #[inline]
+    pub(in crate::cluster) fn reason(&self) -> Option<String> {
+        if !self.is_held.load(Ordering::Relaxed) {
+            return None;
+        }
+        self.held.lock().as_ref().map(|(cluster, _)| {
+            format!(
+                "this node has bootstrapped a new cluster, but cluster {cluster} has a member with \
+                 its address and ID. To rejoin, start it with an empty data directory and --seeds. \
+                 To read the events that it has accepted, start it with another --internal-listen"
+            )
+        })
+    }
+
+    pub(super) fn hold(&self, cluster_id: &str, until: Duration) {
+        let mut held = self.held.lock();
+        self.is_held.store(true, Ordering::Relaxed);
+        if held.replace((cluster_id.to_owned(), until)).is_none() {
+            drop(held);
+            tracing::error!("not serving clients: {}", self.reason().unwrap_or_default());
+        }
+    }
+
+    pub(super) fn expire(&self, now: Duration) {
+        let mut held = self.held.lock();
+        if held.take_if(|(_, until)| *until <= now).is_some() {
+            self.is_held.store(false, Ordering::Relaxed);
+            tracing::info!("no other cluster claims this node any more");
+        }
+    }
+}

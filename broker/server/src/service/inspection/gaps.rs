@@ -1,0 +1,79 @@
+//! Names the groups that will pass a gap which a salvage leaves, because Kafka's protocol cannot tell
+//! their consumers.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use highwater_wire::v1;
+
+use super::{InspectionService, in_time};
+use crate::access::{Principal, Resource};
+use crate::findings::{Finding, Kind};
+
+/// The offset after the last gap, by partition.
+type GapEnds = BTreeMap<u32, i64>;
+
+impl InspectionService {
+    /// Reports the groups that have not yet passed the gaps of earlier salvages.
+    pub(super) async fn gap_findings(&self, principal: &Principal) -> Vec<Finding> {
+        let view = self.node.shared_view();
+        let topics = view.topics.values().filter_map(|topic| {
+            let end = |(partition, group)| {
+                Some((
+                    partition,
+                    view.log_history.gaps_since(group, 0).0.iter().map(|it| it.end).max()?,
+                ))
+            };
+            let ends: GapEnds =
+                (0..).zip(topic.partitions.iter().map(|it| it.group)).filter_map(end).collect();
+            (!ends.is_empty()).then(|| (topic.name.clone(), ends))
+        });
+        let findings = Vec::from_iter(topics).into_iter().map(|(topic, ends)| async move {
+            let predicate =
+                format!("will pass over events that {} has lost", Resource::Topic(&topic));
+            let groups = self.groups_before(principal, &topic, &ends).await;
+            let finding = |group: &String| {
+                Finding::about(Kind::GroupBeforeGap, Resource::Group(group), &predicate)
+                    .command("group describe")
+            };
+            Vec::from_iter(groups.iter().map(finding))
+        });
+        join_all(findings).await.into_iter().flatten().collect()
+    }
+
+    /// Adds the groups that will pass a salvage's gaps to the warnings of its plan.
+    pub(crate) async fn warn_of_gaps(
+        &self,
+        principal: &Principal,
+        target: &v1::RecoverRequest,
+        plan: &mut v1::RecoveryPlan,
+    ) {
+        let Some(end) = plan.lost.iter().chain(&plan.withheld).map(|it| it.end).max() else {
+            return;
+        };
+        let groups =
+            self.groups_before(principal, &target.topic, &[(target.partition, end)].into()).await;
+        let warning =
+            |group: &String| format!("makes {} pass over lost events", Resource::Group(group));
+        plan.warnings.extend(groups.iter().map(warning));
+    }
+
+    async fn groups_before(
+        &self,
+        principal: &Principal,
+        topic: &str,
+        ends: &GapEnds,
+    ) -> Vec<String> {
+        let reports = in_time(self.group_service.reports_of_topic(principal, topic)).await;
+        let mut groups = reports.map(|it| it.items).unwrap_or_default();
+        groups.retain(|group| {
+            group.partitions.iter().filter(|it| it.topic == topic).any(|it| {
+                let start = it.offsets.as_ref().map_or(0, |offsets| offsets.start);
+                it.committed_offset
+                    .zip(ends.get(&it.partition))
+                    .is_some_and(|(committed, end)| committed.max(start) < *end)
+            })
+        });
+        groups.into_iter().map(|it| it.group).collect()
+    }
+}

@@ -1,0 +1,132 @@
+//! With default settings, time alone loses nothing that a named reader still needs.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use highwater_client::dead_letters::Letters;
+use highwater_client::queue::NewQueue;
+use highwater_client::{Client, NewTopic, Record, reason};
+use highwater_testing::{Broker, soon, until};
+
+const MONTH: Duration = Duration::from_hours(30 * 24);
+
+async fn start() -> (Broker, Client) {
+    let broker = Broker::start_with(|config| config.topics.retention_check_ms = 10).await;
+    let client = broker.client().await;
+    (broker, client)
+}
+
+async fn publish(client: &Client, topic: &str, count: usize) {
+    let producer = client.producer(topic).build();
+    for number in 0..count {
+        let record = Record::new(number.to_string()).with_key("key");
+        producer.send(record).await.unwrap().await.unwrap();
+    }
+}
+
+async fn log_start(client: &Client, topic: &str) -> i64 {
+    client.admin().get_topic(topic).await.unwrap().partitions[0].log_start_offset
+}
+
+/// Advances the clock by a month, and waits until retention has seen that.
+async fn pass_a_month(broker: &Broker, client: &Client) {
+    broker.create_topic("control", 1).await;
+    publish(client, "control", 1).await;
+    broker.advance(MONTH);
+    until("retention", async || log_start(client, "control").await == 1).await;
+}
+
+async fn acknowledge(client: &Client, queue: &str, count: u64) {
+    let mut messages = client.queue(queue).limit(count).subscribe().await.unwrap();
+    for _ in 0..count {
+        soon("a message", messages.next()).await.unwrap().unwrap().ack().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queue_keeps_its_backlog_and_is_reported_until_it_is_finished() {
+    let (broker, client) = start().await;
+    broker.create_topic("orders", 1).await;
+    broker.create_queue("billing", "orders").await;
+    publish(&client, "orders", 3).await;
+    pass_a_month(&broker, &client).await;
+    until("the finding", async || {
+        let report = client.admin().attention().await.unwrap();
+        report.findings.iter().any(|it| it.kind == "queue_holds_events" && it.name == "billing")
+    })
+    .await;
+    acknowledge(&client, "billing", 3).await;
+    until("the deletion", async || log_start(&client, "orders").await == 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_are_kept_only_while_they_wait() {
+    let (broker, client) = start().await;
+    broker.create_topic("orders", 1).await;
+    let named = NewQueue::new("billing", "orders").setting("dead_letter_topic", "failures");
+    broker.create_queue_with(named).await;
+    publish(&client, "orders", 1).await;
+    let mut messages = client.queue("billing").limit(1).subscribe().await.unwrap();
+    messages.next().await.unwrap().unwrap().reject("no card").await.unwrap();
+    broker.expect_queue_finished("billing").await;
+    broker.create_topic("mail.dead-letter", 1).await;
+    publish(&client, "mail.dead-letter", 1).await;
+    pass_a_month(&broker, &client).await;
+    let admin = client.admin();
+    for (topic, letters) in [
+        ("failures", Letters::of_queue("billing")),
+        ("mail.dead-letter", Letters::of_group("mail")),
+    ] {
+        assert_eq!(log_start(&client, topic).await, 0, "{topic}");
+        assert_eq!(admin.dismiss(letters).await.unwrap().dismissed, 1, "{topic}");
+        until("the deletion", async || log_start(&client, topic).await == 1).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_queue_of_a_compacted_topic_has_lost_nothing() {
+    let (broker, client) = start().await;
+    let topic = NewTopic::new("prices").partitions(1).config("cleanup.policy", "compact");
+    broker.create(topic).await;
+    publish(&client, "prices", 5).await;
+    broker.advance(MONTH);
+    until("compaction", async || broker.records("prices").await.len() == 1).await;
+    broker.create_queue("search", "prices").await;
+    acknowledge(&client, "search", 1).await;
+    let counts = broker.expect_queue("search", |it| it.ready + it.in_flight == 0).await;
+    assert_eq!(counts.expired, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopped_group_keeps_its_offsets_and_is_told_what_it_has_missed() {
+    let (broker, client) = start().await;
+    broker.create_topic("orders", 1).await;
+    let join = async || client.consumer("orders").group("audit").subscribe().await.unwrap();
+    publish(&client, "orders", 1).await;
+    let mut events = join().await;
+    soon("an event", events.next()).await.unwrap().unwrap();
+    events.commit().await.unwrap();
+    events.close().await;
+    publish(&client, "orders", 2).await;
+    pass_a_month(&broker, &client).await;
+    until("the deletion", async || log_start(&client, "orders").await == 3).await;
+    assert_eq!(client.admin().group_offsets("audit").await.unwrap().len(), 1);
+
+    publish(&client, "orders", 1).await;
+    let mut events = join().await;
+    let missed = soon("the error", events.next()).await.unwrap().unwrap_err();
+    assert_eq!(missed.reason(), reason::EVENTS_MISSED);
+    assert_eq!(soon("an event", events.next()).await.unwrap().unwrap().offset, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idempotency_key_with_other_contents_fails_unless_the_first_wins() {
+    let (broker, client) = start().await;
+    broker.create_topic("orders", 1).await;
+    let producer = client.producer("orders").build();
+    let keyed = || producer.idempotency_key("order-17");
+    assert!(!keyed().send("placed").await.unwrap().duplicate);
+    assert!(keyed().send("placed").await.unwrap().duplicate);
+    assert_eq!(keyed().send("cancelled").await.unwrap_err().reason(), reason::ID_REUSED);
+    assert!(keyed().first_wins().send("cancelled").await.unwrap().duplicate);
+}

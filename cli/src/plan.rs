@@ -176,8 +176,8 @@ impl Step {
             .then(|| Self::new(Change::Alter, what, how, Action::SetBalancing(desired)))
     }
 
-    /// Returns the step that creates the planned topic.
-    pub(crate) fn create_topic(planned: TopicListing) -> Self {
+    /// Returns the step that creates the planned topic. A `replication_factor` of 0 follows the default.
+    pub(crate) fn create_topic(planned: TopicListing, replication_factor: u32) -> Self {
         let mut how = vec![
             pluralize(planned.partitions, "partition"),
             pluralize(planned.replication_factor, "replica"),
@@ -191,7 +191,7 @@ impl Step {
         let new = NewTopic {
             name: planned.name,
             partitions: planned.partitions,
-            replication_factor: planned.replication_factor,
+            replication_factor,
             config: planned.config,
         };
         Self::new(

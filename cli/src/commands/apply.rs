@@ -307,7 +307,7 @@ async fn plan_topic(
         };
         let planned = validate(session, manifest, &what, admin.plan_topic(new)).await?;
         super::topic::warn_if_two_replicas(&what, planned.replication_factor as usize);
-        return Ok(Some(Step::create_topic(planned)));
+        return Ok(Some(Step::create_topic(planned, entry.replication_factor.unwrap_or(0))));
     };
     let planned = admin.preview_topic_update(name, set, unset, entry.partitions.unwrap_or(0));
     let planned = validate(session, manifest, &what, planned).await?;

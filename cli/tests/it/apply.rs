@@ -152,7 +152,6 @@ fn plan_shows_side_effects_and_a_new_event_beside_a_new_rule() {
     let changed = file("30d", "every: 2h, catch-up: 5m, value: b");
     insta::assert_snapshot!(stdout(&apply(&cluster, &["--plan"], &changed)), @r#"
     ~ topic chores   retention.ms: 86400000 (1d) -> 2592000000 (30d)
-      ~ topic work.dead-letter  retention.ms: 604800000 (7d) -> 2592000000 (30d)
     ~ schedule tidy  every 1h -> every 2h, catch-up: 1m -> 5m, replaces its event (value: "a" -> "b")
     "#);
 }

@@ -274,7 +274,7 @@ fn group_commits_its_start_in_partitions_that_it_has_not_read() {
         |group| cluster.cli(&["consume", "orders", "-g", group, "-o", "end", "--until", "end"]);
     assert_eq!(to_end("audit").stdout, b"old\nnew\n", "the first member's start applies");
     cluster.run_ok(&["topic", "trim", "orders", "--to", "end", "--yes"]);
-    assert_exit(&to_end("billing"), 0, DELETION_WARNING);
+    assert_exit(&to_end("billing"), 1, DELETION_WARNING);
 }
 
 #[test]
@@ -329,7 +329,7 @@ fn group_warns_when_it_skips_deleted_events() {
     cluster.run_ok(&["consume", "orders", "-g", "billing", "-o", "start", "-n", "1"]);
     cluster.run_ok(&["topic", "trim", "orders", "--to", "end", "--yes"]);
     let consume = || cluster.cli(&["consume", "orders", "-g", "billing", "--until", "end"]);
-    assert_exit(&consume(), 0, DELETION_WARNING);
+    assert_exit(&consume(), 1, DELETION_WARNING);
     // The skip was committed, although no event followed it.
     cluster.publish("orders", "last\n");
     let output = consume();

@@ -63,7 +63,7 @@ async fn page_names_the_message_that_blocks_its_key_and_skips_it_after_a_questio
     let question = site.send_request("POST", PAGE, "", skip).await;
     assert!(question.code == 200 && question.body.contains("Skip event 0:0?"), "{question:?}");
     for outcome in ["skipped", "unchanged"] {
-        let next = site.submit(PAGE, &format!("{skip}&confirmed=skip")).await;
+        let next = site.submit(PAGE, &hidden_fields(&question.body)).await;
         assert_eq!(next, format!("{PAGE}?done={outcome}"));
     }
     assert_eq!(delivered(&worker.take(2).await), ["b 1"]);
@@ -94,7 +94,7 @@ async fn dead_letters_are_redriven_from_the_page_of_their_queue() {
         assert_eq!(next, format!("{PAGE}?done={outcome}"));
         site.page(&next).await;
     }
-    let question = site.page(&site.submit(PAGE, "action=redrive").await).await;
+    let question = site.page(&format!("{PAGE}/dead-letters/confirm?action=redrive&all=true")).await;
     let next = site.submit(&letters, &hidden_fields(&question)).await;
     assert_eq!(next, format!("{letters}?done=all&returned=1"));
     assert_eq!(delivered(&queue.take(1).await), ["a 1"]);

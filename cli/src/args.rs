@@ -387,7 +387,8 @@ pub(crate) enum Group {
         /// Group name.
         #[arg(required_unless_present = "idle")]
         name: Option<String>,
-        /// Delete every group that has had no member and no commit for this long, such as 30d.
+        /// Delete every group that has had no member and no commit for this long, such as 30d. Time
+        /// in which the cluster was stopped does not count.
         #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with_all = ["name", "wait"])]
         idle: Option<Duration>,
         /// Wait up to --timeout for the group to become empty.

@@ -594,6 +594,18 @@ pub enum ConsumeError {
         /// The offset at which reading continues.
         truncated_to: i64,
     },
+    /// Compaction may have removed tombstones while the group was away, so a copy of the topic's keys may
+    /// still have deleted ones. This is reported once, and reading continues at the committed offset.
+    #[error(
+        "partition {partition} of '{topic}': tombstones may have expired before the group read them; to rebuild a copy of its keys, reset the group to the start"
+    )]
+    #[non_exhaustive]
+    MissedTombstones {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: u32,
+    },
     /// Events were deleted before the reader got them, or were lost to damage. This is reported once,
     /// and reading continues after `offsets`.
     #[error("partition {partition} of '{topic}': offsets {} to {} (exclusive) are gone; reading continues after them", offsets.start, offsets.end)]
@@ -677,6 +689,7 @@ impl ConsumeError {
             Self::Stalled { .. }
             | Self::MembershipLost { .. }
             | Self::Truncated { .. }
+            | Self::MissedTombstones { .. }
             | Self::Missed { .. } => true,
             Self::CannotSubscribe { refusal, .. } | Self::NotCommitted { refusal } => {
                 refusal.is_retriable()
@@ -705,7 +718,7 @@ impl ConsumeError {
             Self::Stalled { last, .. } | Self::MembershipLost { last, .. } => last.reason(),
             Self::Damaged { .. } => reason::INVALID_BATCH,
             Self::Truncated { .. } => reason::LOG_TRUNCATED,
-            Self::Missed { .. } => reason::EVENTS_MISSED,
+            Self::MissedTombstones { .. } | Self::Missed { .. } => reason::EVENTS_MISSED,
             Self::NoSuchPartition { .. } => reason::UNKNOWN_PARTITION,
         }
     }

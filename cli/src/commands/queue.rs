@@ -291,13 +291,24 @@ async fn warn_if_held_back(admin: &Admin, name: &str) -> Result<(), Failure> {
 async fn purge(session: &Session, name: &str, is_dry_run: bool) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
     let context = format!("purging '{name}'");
-    let plan = session.with_timeout(&context, admin.plan_purge(name)).await?;
-    let planned = output::count(plan.count, "event");
-    if is_dry_run {
-        let view = ChangedCountView { count: plan.count };
-        return report(session, &view, &format!("would purge {planned}"));
+    let mut plan = session.with_timeout(&context, admin.plan_purge(name)).await?;
+    loop {
+        let planned = output::count(plan.count, "event");
+        if is_dry_run {
+            let view = ChangedCountView { count: plan.count };
+            return report(session, &view, &format!("would purge {planned}"));
+        }
+        session.confirm(&format!("discards {planned} of queue '{name}'"))?;
+        if !session.will_ask() {
+            break;
+        }
+        let current = session.with_timeout(&context, admin.plan_purge(name)).await?;
+        if current.queue_id() == plan.queue_id() {
+            break;
+        }
+        notice("the queue was replaced while the question was open");
+        plan = current;
     }
-    session.confirm(&format!("discards {planned} of queue '{name}'"))?;
     let purged = session.with_timeout(&context, admin.purge_queue(&plan)).await;
     let count = purged.map_err(|it| it.and_hint("some partitions may have been purged"))?;
     let summary = format!("purged {}", output::count(count, "event"));

@@ -63,6 +63,11 @@ fn discarded_events_return_only_after_a_seek() {
     assert_reports(&cluster, &format!("{discard} -y"), "discards 2 waiting events");
     run(&cluster, "queue alter jobs --unset filter", 0);
     publish(&cluster, "b:4\n");
+    let path = cluster.dir.path().join("backup");
+    cluster.run_ok(&["backup", "create", path.to_str().unwrap()]);
+    let restored = Cluster::start();
+    restored.run_ok(&["backup", "restore", path.to_str().unwrap()]);
+    assert_eq!(drain(&restored), ["1", "4"]);
     assert_eq!(drain(&cluster), ["1", "4"]);
     run(&cluster, "queue seek jobs --to start -y", 0);
     assert_eq!(drain(&cluster), ["1", "2", "3", "4"]);

@@ -571,6 +571,14 @@ impl Session {
         let of = |it: &v1::AssignedPartition| {
             self.memberships.iter().find(|membership| membership.topic() == it.topic)
         };
+        for it in assigned.iter().filter(|it| it.has_missed_tombstones) {
+            if let Some(membership) = of(it) {
+                membership.report_error(ConsumeError::MissedTombstones {
+                    topic: it.topic.clone(),
+                    partition: it.partition,
+                });
+            }
+        }
         let has_first_offsets =
             assigned.iter().any(|it| of(it).is_some_and(|topic| topic.first_offset(it).is_some()));
         let (to_load, mut ready): (Vec<_>, Vec<_>) = assigned

@@ -73,6 +73,13 @@ pub struct PurgePlan {
     request: v1::PurgeQueueRequest,
 }
 
+impl PurgePlan {
+    /// Returns the ID of the queue that was counted.
+    pub fn queue_id(&self) -> u64 {
+        self.request.queue_id
+    }
+}
+
 impl Admin {
     /// Returns a page of a queue's unfinished messages, without delivering them.
     pub async fn browse_queue(&self, Browse(request): Browse) -> Result<BrowsePage, AdminError> {

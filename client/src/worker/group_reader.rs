@@ -63,7 +63,8 @@ pub(super) async fn read<S: Send + Sync + 'static>(
             Some(Err(
                 error @ (ConsumeError::Fenced { .. }
                 | ConsumeError::Stopped { .. }
-                | ConsumeError::Missed { .. }),
+                | ConsumeError::Missed { .. }
+                | ConsumeError::MissedTombstones { .. }),
             )) => {
                 runner.fail(WorkerError::Consume(Box::new(error)));
             }

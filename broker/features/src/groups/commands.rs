@@ -39,7 +39,10 @@ pub struct AssignedPartition {
     pub topic_id: String,
     pub owned: OwnedPartition,
     pub committed: Option<i64>,
+    pub committed_at_ms: i64,
     pub is_revoking: bool,
+    /// The coordinator cannot know this, so the member's session sets it.
+    pub has_missed_tombstones: bool,
 }
 
 /// An offset that a member commits for a partition that it owns.

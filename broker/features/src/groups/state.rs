@@ -353,6 +353,11 @@ impl GroupState {
                     epoch: owner.epoch,
                 },
                 committed: self.offsets.get(topic_partition).map(|committed| committed.offset),
+                committed_at_ms: self
+                    .offsets
+                    .get(topic_partition)
+                    .map_or(0, |it| it.committed_at_ms),
+                has_missed_tombstones: false,
                 is_revoking: owner.is_revoking,
             });
         ToMember::Assignment { epoch: self.group.epoch, partitions: partitions.collect() }

@@ -207,6 +207,7 @@ fn response(context: &ListenerContext, message: ToMember) -> Result<Response, Op
                 committed_offset: assigned.committed,
                 is_wanted_back: assigned.is_revoking,
                 topic_id: assigned.topic_id,
+                has_missed_tombstones: assigned.has_missed_tombstones,
             });
             let partitions = partitions.collect();
             Response::Assignment(v1::Assignment { group_epoch: epoch, partitions })

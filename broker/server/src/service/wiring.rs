@@ -37,7 +37,7 @@ impl Service {
         let cursors = CursorService::new(&shared, &quotas, &partitions, &consume, &schemas);
         let offsets = OffsetService::new(&shared, &partitions, &cursors);
         let transactions = TransactionService::new(&shared, &cluster, &offsets);
-        let groups = GroupService::new(&shared, &partitions, &consume, &transactions);
+        let groups = GroupService::new(&shared, &partitions, &consume, &cursors, &transactions);
         let topics = TopicService::new(&shared, &partitions, &cluster);
         let queues = QueueService::new(&shared, &quotas, &cluster, &consume, &schemas);
         let pubsub = PubSubService::new(&shared, &quotas, &produce, &cursors, &queues);

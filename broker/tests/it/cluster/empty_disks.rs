@@ -2,6 +2,7 @@
 
 use super::nodes::*;
 use crate::harness::*;
+use highwater_proto::v1;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_seed_finds_its_cluster_among_its_peers() {
@@ -62,4 +63,6 @@ async fn grown_cluster_replicates_its_topics_and_stops_a_first_node_that_bootstr
     nodes.wipe(0);
     nodes.run(0).await;
     nodes.wait_until_blocked_by(0, &["has a member with its address and ID"]).await;
+    let health = nodes.clients(0).cluster().check_health(v1::CheckHealthRequest::default()).await;
+    assert!(health.unwrap().get_ref().problems.iter().any(|it| it.contains("add-node 1")));
 }

@@ -28,7 +28,12 @@ async fn topic_is_trimmed_and_group_is_reset_and_deleted() {
     assert_eq!(site.send_request("DELETE", GROUP, "", "").await.code, 204);
     assert_eq!(site.send_request("GET", GROUP, "", "").await.code, 404);
 
-    let trim = async |body| site.send_json("POST", "/v1/topics/orders/trim", &body).await;
+    let unconfirmed =
+        site.send_json("POST", "/v1/topics/orders/trim", &json!({"before": "end"})).await;
+    assert_eq!(unconfirmed.reason(), (409, "WOULD_DELETE_RECORDS".into()));
+    let trim = async |body| {
+        site.send_json("POST", "/v1/topics/orders/trim?delete_records=true", &body).await
+    };
     assert_eq!(trim(json!({"before": "@2999-01-01"})).await.code, 400);
     assert_eq!(trim(json!({"before": "2"})).await.code, 400);
     assert_eq!(trim(json!({"before": "2", "partition": 1})).await.code, 200);

@@ -164,7 +164,8 @@ async fn each_outcome_has_its_own_count() {
     let first = &page["messages"][0];
     assert_eq!([&first["value"], &first["state"], &page["next"]], ["d", "in_flight", "0:4"]);
     let purge = async |query: &str, body: &str| {
-        site.send_request("POST", &format!("{CHARGES}/purge?{query}"), "", body).await
+        site.send_request("POST", &format!("{CHARGES}/purge?delete_records=true&{query}"), "", body)
+            .await
     };
     for (query, body) in [("dry_run", ""), ("before=", ""), ("", r#"{"dry_run":true}"#)] {
         assert_eq!(purge(query, body).await.code, 400, "{query}{body}");

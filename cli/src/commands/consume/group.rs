@@ -6,6 +6,7 @@ use std::pin::pin;
 
 use futures::future::join_all;
 use futures::{StreamExt, stream};
+use highwater_client::ConsumeError;
 use highwater_client::{Admin, Client, Start};
 
 use super::blocked::Watcher;
@@ -78,6 +79,10 @@ pub(super) async fn run(
                 let Some(decoded) = search.select(&event).await else { continue };
                 outcome = quiet_on_broken_pipe(write_event(&event, &decoded, style, &mut out));
                 remaining = remaining.map(|remaining| remaining - 1);
+            }
+            Some(Err(error @ ConsumeError::MissedTombstones { .. })) => {
+                notice(&format!("warning: {error}"));
+                super::note_missed_events();
             }
             Some(Err(error)) if error.is_retriable() && consume.until.is_none() => {
                 notice(&error.to_string())

@@ -17,7 +17,15 @@ fn membership_as(role: Role) -> Membership {
 fn assigned(epoch: u64, is_wanted_back: bool) -> v1::AssignedPartition {
     let (topic, committed_offset) = ("orders".to_owned(), None);
     let topic_id = "1".to_owned();
-    v1::AssignedPartition { topic, topic_id, partition: 0, epoch, committed_offset, is_wanted_back }
+    v1::AssignedPartition {
+        topic,
+        topic_id,
+        partition: 0,
+        epoch,
+        committed_offset,
+        is_wanted_back,
+        ..Default::default()
+    }
 }
 
 #[test]

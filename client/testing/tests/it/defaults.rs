@@ -120,6 +120,32 @@ async fn stopped_group_keeps_its_offsets_and_is_told_what_it_has_missed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn group_is_told_once_that_a_tombstone_has_expired() {
+    let (broker, client) = start().await;
+    broker.create(NewTopic::new("prices").partitions(1).config("cleanup.policy", "compact")).await;
+    let join = async || client.consumer("prices").group("cache").subscribe().await.unwrap();
+    let producer = client.producer("prices").build();
+    producer.send(Record::new("1").with_key("deleted")).await.unwrap().await.unwrap();
+    let mut events = join().await;
+    soon("an event", events.next()).await.unwrap().unwrap();
+    events.commit().await.unwrap();
+    events.close().await;
+    producer.send(Record::tombstone("deleted")).await.unwrap().await.unwrap();
+    until("the tombstone's expiry", async || {
+        publish(&client, "prices", 1).await;
+        broker.advance(MONTH);
+        broker.records("prices").await.iter().all(|it| it.key_str() == Some("key"))
+    })
+    .await;
+
+    let mut events = join().await;
+    let missed = soon("the error", events.next()).await.unwrap().unwrap_err();
+    assert_eq!(missed.reason(), reason::EVENTS_MISSED);
+    events.close().await;
+    soon("an event", join().await.next()).await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn idempotency_key_with_other_contents_fails_unless_the_first_wins() {
     let (broker, client) = start().await;
     broker.create_topic("orders", 1).await;

@@ -2402,6 +2402,10 @@ pub struct AssignedPartition {
     /// The topic's id, which changes if the topic is deleted and recreated.
     #[prost(string, tag = "6")]
     pub topic_id: ::prost::alloc::string::String,
+    /// Tombstones after the committed offset may have expired while the group was away. This is
+    /// reported once.
+    #[prost(bool, tag = "7")]
+    pub has_missed_tombstones: bool,
 }
 /// The outcome of a commit.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -34,7 +34,12 @@ impl Node {
             self.is_stop_announced().then_some("it is shutting down"),
             is_starting.then_some("it is not ready yet: it is catching up with the other nodes"),
         ];
-        problems.into_iter().flatten().map(str::to_owned).chain(self.unconfirmed_reason())
+        problems
+            .into_iter()
+            .flatten()
+            .map(str::to_owned)
+            .chain(self.unconfirmed_reason())
+            .chain(self.inner.claim.reason())
     }
 
     /// Whether clients could not use a partition that this node leads. A load balancer does not

@@ -217,15 +217,24 @@ impl Survey {
             }
             let why = if *replicas == 1 { "one replica" } else { "two replicas, and need both" };
             let first = if nodes < FAULT_TOLERANT_REPLICAS { "add a node, then " } else { "" };
+            let follows = &self.viewpoint.state.metadata.follows_default_replicas;
+            let grows = |topic: &String| {
+                nodes < FAULT_TOLERANT_REPLICAS
+                    && (is_internal(topic) || follows.get(topic) == Some(&true))
+            };
+            let advice = match topics.iter().all(|it| grows(it)) {
+                true => "add a node".to_owned(),
+                false => format!(
+                    "{first}run 'broker-cli topic alter TOPIC --replication-factor {FAULT_TOLERANT_REPLICAS}', or \
+                     confirm the current number with the same command"
+                ),
+            };
             let finding = Kind::TopicsFragile.of_cluster(format!(
-                "these topics cannot lose a node, because they have {why}: {}; {first}run \
-                 'broker-cli topic alter TOPIC --replication-factor {FAULT_TOLERANT_REPLICAS}', or \
-                 confirm the current number with the same command",
+                "these topics cannot lose a node, because they have {why}: {}; {advice}",
                 names.join(", ")
             ));
-            // Internal topics grow by themselves.
             let named = topics.iter().take(FRAGILE_NAMED_MAX);
-            let alterable = named.filter(|it| !is_internal(it) && name(it) == ***it);
+            let alterable = named.filter(|it| !is_internal(it) && !grows(it) && name(it) == ***it);
             let alters =
                 Vec::from_iter(alterable.map(|it| alter_command(it, FAULT_TOLERANT_REPLICAS)));
             let additions = (nodes..FAULT_TOLERANT_REPLICAS).map(|_| Step::AddNode(0));

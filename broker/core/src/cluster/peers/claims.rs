@@ -25,9 +25,11 @@ impl Node {
         let is_foreign =
             !request.cluster_id.is_empty() && request.cluster_id != metadata.cluster_id;
         if is_alone && is_foreign && request.claimed_node_id == self.id() {
-            self.inner
-                .claim
-                .hold(&request.cluster_id, self.inner.deps.clock.monotonic() + CLAIM_LEASE);
+            self.inner.claim.hold(
+                &request.cluster_id,
+                self.id(),
+                self.inner.deps.clock.monotonic() + CLAIM_LEASE,
+            );
         }
     }
 }

@@ -56,22 +56,25 @@ impl Shard {
                 continue;
             }
             let known =
-                state.offsets.get(&topic_partition).filter(|known| known.offset < start).cloned();
+                state.offsets.get(&topic_partition).filter(|known| known.offset <= start).cloned();
             let Some(known) = known.filter(|_| state.group.owns(&session.member_id, &owned)) else {
                 continue;
             };
             let (group, from) = (&session.group, known.offset);
-            tracing::warn!(
-                group,
-                topic = owned.topic,
-                partition = owned.partition,
-                from,
-                to = start,
-                "retention deleted events before a consumer group had read them; it continues at the first remaining event"
-            );
-            self.deps.metrics.group_skipped(start.abs_diff(from));
+            if from < start {
+                tracing::warn!(
+                    group,
+                    topic = owned.topic,
+                    partition = owned.partition,
+                    from,
+                    to = start,
+                    "retention deleted events before a consumer group had read them; it continues at the first remaining event"
+                );
+                self.deps.metrics.group_skipped(start.abs_diff(from));
+                state.jumps.record(topic_partition.clone(), self.time.monotonic);
+            }
             let committed = CommittedOffset { offset: start, committed_at_ms: now_ms, ..known };
-            state.jumps.record(topic_partition.clone(), self.time.monotonic);
+
             state.advance(group, topic_partition, committed, &mut self.output);
         }
     }

@@ -31,12 +31,8 @@ impl CursorService {
         cursor: &Cursor,
     ) -> Result<Vec<PartitionSlice>, CallError> {
         let Some(issued_ms) = cursor.issued_ms else { return Ok(Vec::new()) };
-        let config = TopicConfig::read(&topic.config);
-        let mut resets = Vec::new();
-        // A tombstone stays this long after compaction has removed its key's last value.
-        if config.compact && self.clock.wall_ms().abs_diff(issued_ms) > config.delete_retention_ms {
-            resets = self.missed_tombstones(topic, cursor).await?;
-        }
+
+        let mut resets = self.missed_tombstones(topic, cursor).await?;
         if issued_ms < self.started_ms && self.node.shared_view().nodes.len() == 1 {
             for (&partition, &from) in &cursor.next {
                 if !resets.iter().any(|reset| reset.partition == partition) {
@@ -48,11 +44,18 @@ impl CursorService {
     }
 
     /// Moves a reader to the start of each partition in which it has missed a deletion.
-    async fn missed_tombstones(
+    pub(in crate::service) async fn missed_tombstones(
         &self,
         topic: &TopicView,
         cursor: &Cursor,
     ) -> Result<Vec<PartitionSlice>, CallError> {
+        // A tombstone stays this long after compaction has removed its key's last value.
+        let config = TopicConfig::read(&topic.config);
+        let is_old =
+            |issued_ms| self.clock.wall_ms().abs_diff(issued_ms) > config.delete_retention_ms;
+        if !(config.compact && cursor.issued_ms.is_some_and(is_old)) {
+            return Ok(Vec::new());
+        }
         let (view, start) =
             (self.node.shared_view(), v1::Position { at: Some(At::Start(Start {})) });
         let begun = cursor.next.iter().filter(|(_, offset)| **offset > 0);

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use self::lag::LagCache;
 use super::authorizer::Authorizer;
 use super::consume::ConsumeService;
+use super::cursors::CursorService;
 use super::fault_hook::Faults;
 use super::invalidation::Invalidation;
 use super::partitions::PartitionService;
@@ -31,6 +32,7 @@ use crate::metrics::Metrics;
 
 /// Joins, describes and deletes consumer groups.
 pub(crate) struct GroupService {
+    cursors: Arc<CursorService>,
     node: Node,
     calls: Arc<dyn PeerCalls>,
     clock: Arc<dyn Clock>,
@@ -50,6 +52,7 @@ impl GroupService {
         shared: &Shared,
         partitions: &Arc<PartitionService>,
         consume: &Arc<ConsumeService>,
+        cursors: &Arc<CursorService>,
         transaction_service: &Arc<TransactionService>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -63,6 +66,7 @@ impl GroupService {
             authorizer: Arc::clone(&shared.authorizer),
             partitions: Arc::clone(partitions),
             consume: Arc::clone(consume),
+            cursors: Arc::clone(cursors),
             transaction_service: Arc::clone(transaction_service),
             lags: tokio::sync::Mutex::default(),
         })

@@ -12,10 +12,12 @@ use tokio::sync::{mpsc, watch};
 use super::GroupService;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
+use crate::groups::AssignedPartition;
 use crate::groups::{
     Heartbeat, JoinSpec, MemberConnection, MemberOffset, MemberProtocol, OwnedPartition, ToMember,
 };
 use crate::net::wait_until_set;
+use crate::service::Cursor;
 use crate::service::FaultPoint;
 
 /// An authorized member's connection to its coordinator.
@@ -104,6 +106,7 @@ impl GroupSession<'_> {
             // Their previous reader is already fenced.
             self.connection.release(hidden).await;
         }
+        self.mark_missed_tombstones(partitions).await;
         if self.reports_gaps {
             // The lookup omits partitions that are being revoked, whose last commit may still skip.
             self.gaps.retain(|gap| partitions.iter().any(|it| it.is_revoking && it.owned == gap.0));
@@ -114,6 +117,31 @@ impl GroupSession<'_> {
             self.record_skips(self.service.partitions.skip_deleted_offsets(partitions).await).await;
         }
         message
+    }
+
+    /// Marks the partitions in which tombstones have expired since the group's last commit, and renews
+    /// those commits, so that the group is told once.
+    async fn mark_missed_tombstones(&self, assigned: &mut [AssignedPartition]) {
+        let view = self.service.node.shared_view();
+        let topics = BTreeSet::from_iter(assigned.iter().map(|it| it.owned.topic.clone()));
+        for topic in topics.iter().filter_map(|name| view.topics.get(name)) {
+            let is_read = |it: &AssignedPartition| it.topic_id == topic.id && !it.is_revoking;
+            let mut cursor = Cursor::new(&topic.name, &topic.id, false);
+            for it in assigned.iter().filter(|it| is_read(it)) {
+                cursor.next.extend(it.committed.map(|offset| (it.owned.partition, offset)));
+                cursor.issued_ms = cursor.issued_ms.max(it.committed.map(|_| it.committed_at_ms));
+            }
+            let missed =
+                self.service.cursors.missed_tombstones(topic, &cursor).await.unwrap_or_default();
+            let mut renewed = Vec::new();
+            for it in assigned.iter_mut().filter(|it| is_read(it)) {
+                if let Some(gap) = missed.iter().find(|gap| gap.partition == it.owned.partition) {
+                    it.has_missed_tombstones = true;
+                    renewed.push((it.owned.clone(), gap.from));
+                }
+            }
+            self.record_skips(renewed).await;
+        }
     }
 
     /// Has the coordinator commit these log starts, and log and count the offsets before them.

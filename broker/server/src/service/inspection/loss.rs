@@ -15,7 +15,7 @@ use highwater_wire::v1;
 use highwater_wire::v1::loss_service_preview_request::Change as ConsumerChange;
 use highwater_wire::v1::preview_loss_request::Change;
 
-use self::cut::Cut;
+use self::cut::{Cut, Holds};
 use super::{InspectionService, in_time};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
@@ -152,11 +152,16 @@ impl InspectionService {
             // With the planned settings, the counts of a compacted topic are upper bounds.
             let topic =
                 Arc::new(TopicView { config: planned.config.clone(), ..TopicView::clone(&topic) });
-            let cut = Cut { topic: &topic, ranges: ranges.collect(), deletes_topic: false };
+            let cut = Cut {
+                topic: &topic,
+                ranges: ranges.collect(),
+                deletes_topic: false,
+                holds: Holds::under(&TopicConfig::read(&topic.config), None),
+            };
             preview = self.preview_cut(principal, &cut).await;
         }
         if deletion.records > 0 {
-            let note = "an event is deleted together with its segment, so it can stay until the segment's newest event exceeds the limit too";
+            let note = "an event is deleted together with its segment, so it can stay until the segment's newest event exceeds the limit too, and while a queue holds it or it is a waiting dead letter";
             preview.notes.push(note.to_owned());
         }
         let mut effects = Vec::from_iter(deletion.summary());
@@ -229,8 +234,12 @@ impl InspectionService {
     ) -> Result<Preview, BrokerError> {
         let topic = self.partitions.topic_for(principal, name)?;
         reject_internal_topic(name)?;
-        let cut =
-            Cut { topic: &topic, ranges: self.logs(principal, &topic).await, deletes_topic: true };
+        let cut = Cut {
+            topic: &topic,
+            ranges: self.logs(principal, &topic).await,
+            deletes_topic: true,
+            holds: Holds::Ignored,
+        };
         let (mut preview, (schedules, pending), subjects) = futures::join!(
             self.preview_cut(principal, &cut),
             self.pending_schedules(name),
@@ -273,7 +282,7 @@ impl InspectionService {
             };
             ranges.insert(partition, log.as_ref().map(|log| log.start..before.min(log.end)));
         }
-        let cut = Cut { topic: &topic, ranges, deletes_topic: false };
+        let cut = Cut { topic: &topic, ranges, deletes_topic: false, holds: Holds::Ignored };
         let (mut preview, (schedules, pending)) =
             futures::join!(self.preview_cut(principal, &cut), self.pending_schedules(name));
         let partitions = match before_offsets.keys().next() {

@@ -341,6 +341,10 @@ impl OffsetService {
         if cursor.covers_all_partitions && is_end && is_prefix && !committed.is_empty() {
             cursor.next.values_mut().for_each(|next| *next = 0);
         }
+        // The group has not moved since its last commit.
+        if let Some(last_ms) = committed.iter().map(|it| it.committed_at_ms).max() {
+            cursor.issued_ms = cursor.issued_ms.map(|_| last_ms);
+        }
         for committed in committed {
             if let Some(next) = cursor.next.get_mut(&committed.partition) {
                 *next = committed.offset;

@@ -21,6 +21,19 @@ pub(super) fn reject_losses(losses: &[String]) -> Result<(), HttpError> {
     Err(HttpError::new(StatusCode::CONFLICT, "WOULD_DELETE_RECORDS", detail))
 }
 
+/// Fails unless `parameters` confirm a call whose purpose is a `loss`. Without the permission, the
+/// call itself fails.
+pub(super) fn require_consent(
+    parameters: &Parameters,
+    is_allowed: bool,
+    loss: &str,
+) -> Result<(), HttpError> {
+    match parameters.boolean(DELETE_RECORDS)? || !is_allowed {
+        true => Ok(()),
+        false => reject_losses(&[format!("this {loss}")]),
+    }
+}
+
 /// Awaits `make`, which makes `change`, if that destroys nothing or `parameters` confirm it. Returns
 /// the result with a warning for each loss.
 pub(super) async fn with_consent<T>(

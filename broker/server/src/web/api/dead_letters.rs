@@ -10,8 +10,10 @@ use highwater_wire::v1::{self, DeadLetterAction};
 use highwater_wire::views::queue::DeadLetterView;
 use serde::{Deserialize, Serialize};
 
+use super::consent::{DELETE_RECORDS, require_consent};
 use super::listing::page_size;
 use super::query;
+use crate::service;
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
@@ -126,7 +128,7 @@ pub(super) async fn change(
 ) -> Result<Json<DeadLetterOutcomeView>, HttpError> {
     web.check_writable()?;
     let (head, body) = request.into_parts();
-    Parameters::read(query(&head.uri), &[])?;
+    let parameters = Parameters::read(query(&head.uri), &[DELETE_RECORDS])?;
     let DeadLetterChange { action, letters, filter, max, republish, again, from } =
         web.read_json(&head.headers, body).await?;
     if filter.as_ref().is_some_and(|it| it.trim().is_empty()) {
@@ -140,6 +142,10 @@ pub(super) async fn change(
             "must list at least one PARTITION:OFFSET or PARTITION:FIRST-LAST",
         )
     })?;
+    if matches!(action, Action::Dismiss) && letters.is_none() {
+        let is_allowed = queue.is_empty() || web.may(&caller, service::Action::ChangeQueue(&queue));
+        require_consent(&parameters, is_allowed, "gives up on the selected dead letters")?;
+    }
     let request = v1::DeadLetterServiceProcessRequest {
         action: match action {
             Action::Redrive => DeadLetterAction::Redrive.into(),

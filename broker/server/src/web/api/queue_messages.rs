@@ -10,8 +10,10 @@ use highwater_wire::v1;
 use highwater_wire::views::queue::{BrowsedMessageView, ChangedCountView, StuckMessageView};
 use serde::{Deserialize, Serialize};
 
+use super::consent::{DELETE_RECORDS, require_consent};
 use super::listing::page_size;
 use super::query;
+use crate::service::Action;
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
@@ -118,13 +120,17 @@ pub(super) async fn browse(
     Ok(Json(view).into_response())
 }
 
-async fn read_selection(web: &Web, request: Request) -> Result<v1::QueueSelection, HttpError> {
+async fn read_selection(
+    web: &Web,
+    request: Request,
+    known: &[&str],
+) -> Result<(v1::QueueSelection, Parameters), HttpError> {
     web.check_writable()?;
     let (head, body) = request.into_parts();
-    Parameters::read(query(&head.uri), &[])?;
+    let parameters = Parameters::read(query(&head.uri), known)?;
     let MessageSelection { partition, offsets, all_stuck } =
         web.read_json(&head.headers, body).await?;
-    Ok(v1::QueueSelection { partition, offsets, all_stuck })
+    Ok((v1::QueueSelection { partition, offsets, all_stuck }, parameters))
 }
 
 pub(super) async fn retry(
@@ -133,7 +139,7 @@ pub(super) async fn retry(
     caller: Caller,
     request: Request,
 ) -> Result<Json<ChangedCountView>, HttpError> {
-    let selection = Some(read_selection(&web, request).await?);
+    let selection = Some(read_selection(&web, request, &[]).await?.0);
     let request = v1::QueueServiceRetryRequest { queue, selection };
     let count = web.service.queues().retry(&caller.principal, request).await?.count;
     Ok(Json(ChangedCountView { count }))
@@ -145,8 +151,15 @@ pub(super) async fn skip(
     caller: Caller,
     request: Request,
 ) -> Result<Json<ChangedCountView>, HttpError> {
-    let selection = Some(read_selection(&web, request).await?);
-    let request = v1::QueueServiceSkipRequest { queue, selection };
+    let (selection, parameters) = read_selection(&web, request, &[DELETE_RECORDS]).await?;
+    if selection.all_stuck {
+        require_consent(
+            &parameters,
+            web.may(&caller, Action::ChangeQueue(&queue)),
+            "discards every stuck event",
+        )?;
+    }
+    let request = v1::QueueServiceSkipRequest { queue, selection: Some(selection) };
     let count = web.service.queues().skip(&caller.principal, request).await?.count;
     Ok(Json(ChangedCountView { count }))
 }
@@ -159,7 +172,7 @@ pub(super) async fn purge(
 ) -> Result<Json<PurgeOutcomeView>, HttpError> {
     web.check_writable()?;
     let (head, body) = request.into_parts();
-    let parameters = Parameters::read(query(&head.uri), &["dry_run", "before"])?;
+    let parameters = Parameters::read(query(&head.uri), &["dry_run", "before", DELETE_RECORDS])?;
     // Ignoring `{"dry_run": true}` would purge the queue.
     if !matches!(web.read_body(body).await?.bytes.trim_ascii(), b"" | b"{}") {
         return Err(HttpError::invalid(
@@ -173,6 +186,10 @@ pub(super) async fn purge(
         let invalid = || HttpError::invalid("before", "must be PARTITION:OFFSET,...");
         let end = parse_position(end).ok_or_else(invalid)?;
         request.end_offsets.insert(end.partition, end.offset);
+    }
+    if !validate_only {
+        let is_allowed = web.may(&caller, Action::ChangeQueue(&request.queue));
+        require_consent(&parameters, is_allowed, "discards the queue's waiting events")?;
     }
     let purged = web.service.queues().purge(&caller.principal, request).await?;
     let ends = purged.end_offsets.iter().map(|(partition, offset)| format!("{partition}:{offset}"));

@@ -9,9 +9,13 @@ use futures::{FutureExt, StreamExt, stream};
 use highwater_wire::v1::{self, position::At};
 use serde::{Deserialize, Serialize};
 
+use super::consent::{DELETE_RECORDS, require_consent};
+use super::query;
+use crate::service::Action;
 use crate::service::CallError;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
+use crate::web::parameters::Parameters;
 use crate::web::{Web, positions};
 
 /// How many partitions are trimmed at once.
@@ -46,7 +50,10 @@ pub(super) async fn trim(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let TopicTrim { before, partition } = web.read_change(request).await?;
+    web.check_writable()?;
+    let (head, body) = request.into_parts();
+    let parameters = Parameters::read(query(&head.uri), &[DELETE_RECORDS])?;
+    let TopicTrim { before, partition } = web.read_json(&head.headers, body).await?;
     let (service, principal) = (&web.service, &caller.principal);
     let now_ms = service.clock.wall_ms();
     let to = positions::parse_position("before", &before, now_ms)?
@@ -64,6 +71,7 @@ pub(super) async fn trim(
     if count > 1 && matches!(to.at, Some(At::Offset(_))) {
         return Err(HttpError::invalid("partition", "is required with an offset"));
     }
+    require_consent(&parameters, web.may(&caller, Action::TrimTopic(&topic)), "deletes events")?;
     let trims = stream::iter(selected).map(|partition| {
         let request = v1::TopicServiceTrimRequest { name: topic.clone(), partition, to: Some(to) };
         async move {

@@ -133,7 +133,7 @@ pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
 
 impl Web {
     /// Whether to offer `action` to the caller.
-    fn may(&self, caller: &Caller, action: Action<'_>) -> bool {
+    pub(in crate::web) fn may(&self, caller: &Caller, action: Action<'_>) -> bool {
         if let Action::Publish(topic) | Action::AddPartitions(topic) | Action::TrimTopic(topic) =
             action
             && self.service.mirrors().mirror_of(&caller.principal, topic).is_some()

@@ -219,14 +219,18 @@ impl Restorer<'_> {
             session.with_timeout(context, admin.update_queue(name, set, [])).await?;
         }
         // Before the seek, which reopens what the queue has passed over without them.
-        if !saved.kept_filters.is_empty() {
-            let kept: Vec<_> = saved.kept_filters.iter().map(kept_filter).collect();
-            session.with_timeout(context, admin.set_kept_filters(name, kept)).await?;
+        let kept: Vec<_> = saved.kept_filters.iter().map(kept_filter).collect();
+        if !kept.is_empty() {
+            session.with_timeout(context, admin.set_kept_filters(name, kept.clone())).await?;
         }
         // The seek also gives the queue the dead letters of its finished messages (ADR 67).
         for (number, progress) in partitions() {
             let seek = admin.seek_queue(name, Some(number), Start::Offset(progress.end_offset));
             session.with_timeout(context, seek).await?;
+        }
+        // The seek has removed these.
+        if kept.iter().any(|it| it.discards) {
+            session.with_timeout(context, admin.set_kept_filters(name, kept)).await?;
         }
         self.close_letters(context, plan, &created, queue).await?;
         for (number, progress) in partitions() {

@@ -10,6 +10,7 @@ use highwater_wire::v1;
 
 use super::Preview;
 use crate::access::{Principal, Resource};
+use crate::cluster::QueueId;
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{QueueView, TopicView};
 use crate::findings::{Count, Finding, Kind};
@@ -24,6 +25,26 @@ pub(super) struct Cut<'a> {
     /// By partition. `None` if they are not known.
     pub(super) ranges: BTreeMap<u32, Option<Range<i64>>>,
     pub(super) deletes_topic: bool,
+    pub(super) holds: Holds,
+}
+
+/// Whether a cut waits for unfinished messages and waiting dead letters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Holds {
+    Ignored,
+    /// They are kept, except for the messages of this queue.
+    Kept(Option<QueueId>),
+}
+
+impl Holds {
+    /// Returns how these limits treat holds. Only a size limit can override one.
+    pub(super) fn under(config: &TopicConfig, released: Option<QueueId>) -> Self {
+        if config.delete && config.retention_bytes.is_some() {
+            Self::Ignored
+        } else {
+            Self::Kept(released)
+        }
+    }
 }
 
 /// A reader's next offset in each partition. In the others, it has everything left to read.
@@ -157,7 +178,10 @@ impl InspectionService {
     }
 
     async fn queue_losses(&self, principal: &Principal, cut: &Cut<'_>) -> Vec<Finding> {
-        let queues = self.visible_queues(principal, cut.topic);
+        let mut queues = self.visible_queues(principal, cut.topic);
+        if let Holds::Kept(released) = cut.holds {
+            queues.retain(|queue| !queue.holds_topic() || Some(queue.id) == released);
+        }
         let (mut delivered, mut positions) = (Vec::new(), Vec::new());
         for described in self.queue_service.describe_progress(&queues).await {
             let (count, position) = split_progress(&cut.ranges, &described.partitions);
@@ -197,6 +221,9 @@ impl InspectionService {
 
     /// Reports the waiting letters, if the topic holds those of queues or of a group.
     async fn letter_losses(&self, principal: &Principal, cut: &Cut<'_>) -> Vec<Finding> {
+        if cut.holds != Holds::Ignored {
+            return Vec::new();
+        }
         let topic = cut.topic.name.as_str();
         let mut writers =
             self.queue_service.dead_letter_queues(principal, &BTreeSet::from([topic]));

@@ -6,6 +6,7 @@ use highwater_wire::v1;
 
 use super::Preview;
 use super::cut::Cut;
+use super::cut::Holds;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::findings::{Count, Finding, Kind};
@@ -82,6 +83,13 @@ impl InspectionService {
             }
         }
         let topic = self.node.topic(&request.topic, "")?;
-        Ok(self.count_events(&Cut { topic: &topic, ranges, deletes_topic: false }).await)
+        Ok(self
+            .count_events(&Cut {
+                topic: &topic,
+                ranges,
+                deletes_topic: false,
+                holds: Holds::Ignored,
+            })
+            .await)
     }
 }

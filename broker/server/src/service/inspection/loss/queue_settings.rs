@@ -10,6 +10,7 @@ use highwater_wire::v1::{self, position::At};
 use super::Preview;
 use super::consumers::letter_loss;
 use super::cut::Cut;
+use super::cut::Holds;
 use crate::access::{Principal, Resource};
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{QueueRetention, QueueSettings, QueueView, TopicView};
@@ -175,7 +176,9 @@ impl InspectionService {
                 let end = |partition: u32, start: i64| {
                     Some(start.saturating_add_unsigned(counted.get(&partition)?.records_deleted))
                 };
-                preview = self.preview_until(principal, topic, end).await;
+                preview = self
+                    .preview_until(principal, topic, Holds::under(&config, Some(queue.id)), end)
+                    .await;
                 preview.events.is_estimate = true;
             }
         }
@@ -199,7 +202,10 @@ impl InspectionService {
         if ends.values().all(|end| *end == Some(0)) {
             return Preview::default();
         }
-        self.preview_until(principal, topic, |partition, _| *ends.get(&partition)?).await
+        self.preview_until(principal, topic, Holds::Ignored, |partition, _| {
+            *ends.get(&partition)?
+        })
+        .await
     }
 
     /// Previews deleting each partition's events before an offset, which `end` derives from the
@@ -208,6 +214,7 @@ impl InspectionService {
         &self,
         principal: &Principal,
         topic: &Arc<TopicView>,
+        holds: Holds,
         end: impl Fn(u32, i64) -> Option<i64> + Send,
     ) -> Preview {
         if !self.authorizer.may_see(principal, Resource::Topic(&topic.name)) {
@@ -222,7 +229,7 @@ impl InspectionService {
         if ranges.values().all(|range| range.as_ref().is_some_and(|it| it.is_empty())) {
             return Preview::default();
         }
-        self.preview_cut(principal, &Cut { topic, ranges, deletes_topic: false }).await
+        self.preview_cut(principal, &Cut { topic, ranges, deletes_topic: false, holds }).await
     }
 }
 

@@ -7,15 +7,25 @@ use highwater_wire::batch::LARGE_RECORD_BYTES_MAX;
 use crate::cluster::cluster_config::DEAD_LETTER_PREFIX;
 use crate::cluster::forwarding::prerequisite_failed;
 use crate::cluster::topic_config::ACCEPTS_DEAD_LETTERS;
+use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{Node, QueueView, SharedView, TopicView};
 use crate::error::BrokerError;
 
 type Config = BTreeMap<String, String>;
 
 /// Returns the settings of a new dead-letter topic. Its size limit is the ceiling, because its
-/// source's limit can be raised later, and applies to Kafka's batches before decompression.
-pub fn dead_letter_topic_config() -> Config {
-    Config::from([("max.message.bytes".to_owned(), LARGE_RECORD_BYTES_MAX.to_string())])
+/// source's limit can be raised later, and applies to Kafka's batches before decompression. It keeps
+/// closed letters at least as long as its source keeps their events.
+pub fn dead_letter_topic_config(source: Option<&TopicView>) -> Config {
+    let mut config =
+        Config::from([("max.message.bytes".to_owned(), LARGE_RECORD_BYTES_MAX.to_string())]);
+    let kept_ms = |config: &Config| TopicConfig::read(config).retention_ms.unwrap_or(u64::MAX);
+    if let Some(source) = source.filter(|it| kept_ms(&it.config) > kept_ms(&config)) {
+        config.extend(
+            source.config.get("retention.ms").map(|ms| ("retention.ms".to_owned(), ms.clone())),
+        );
+    }
+    config
 }
 
 /// Returns the replication factor of a new dead-letter topic. 0 follows the cluster's default.
@@ -34,7 +44,13 @@ pub async fn create_dead_letter_topic(
 ) -> Result<(), BrokerError> {
     let replicas = dead_letter_replicas(node, &node.shared_view(), name, source);
     match node
-        .create_assigned_topic(name, 1, replicas, Vec::new(), dead_letter_topic_config())
+        .create_assigned_topic(
+            name,
+            1,
+            replicas,
+            Vec::new(),
+            dead_letter_topic_config(Some(source)),
+        )
         .await
     {
         Ok(_) | Err(BrokerError::TopicExists { .. }) => Ok(()),

@@ -119,7 +119,7 @@ impl DryRunService {
             return Ok(());
         };
         let source = run.state.topic(&queue.topic).ok();
-        let config = dead_letter_topic_config();
+        let config = dead_letter_topic_config(source.as_deref());
         let view = run.state.shared_view();
         let replicas = source.map_or(0, |it| dead_letter_replicas(&self.node, &view, name, &it));
         run.state.create_topic(&self.node, name, 1, replicas, config.clone())?;

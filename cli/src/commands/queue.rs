@@ -9,6 +9,7 @@ use std::num::NonZeroUsize;
 use highwater_client::dead_letters::Letters;
 use highwater_client::feature_level;
 use highwater_client::inspection::Change;
+use highwater_client::inspection::Consent;
 use highwater_client::queue::{
     Browse, MessageFilter, MessageSelection, MessageState, NewQueue, Queue,
 };
@@ -303,10 +304,10 @@ async fn purge(session: &Session, name: &str, is_dry_run: bool) -> Result<(), Fa
             break;
         }
         let current = session.with_timeout(&context, admin.plan_purge(name)).await?;
-        if current.queue_id() == plan.queue_id() {
+        if Consent::to(&plan.preview()).covers(&current.preview()) {
             break;
         }
-        notice("the queue was replaced while the question was open");
+        notice("the loss has changed while the question was open");
         plan = current;
     }
     let purged = session.with_timeout(&context, admin.purge_queue(&plan)).await;

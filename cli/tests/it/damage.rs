@@ -148,7 +148,8 @@ fn a_salvage_loses_only_what_no_replica_has() {
     assert!(nodes.run_ok("cluster recover --all --dry-run").contains("damaged events"));
     nodes.run_ok("cluster recover --all");
     nodes.run_ok("cluster health --wait");
-    assert_eq!(nodes.run_ok("consume orders"), "first\nthird\nfourth\n");
+    let all = nodes.run("consume orders");
+    assert_eq!((all.status.code(), &*all.stdout), (Some(1), &b"first\nthird\nfourth\n"[..]));
     let read = nodes.run("consume orders --offset 1 --until 2");
     assert_eq!(stderr(&read).matches("has lost the event at offset 1").count(), 1, "{read:?}");
 }

@@ -217,6 +217,7 @@ fn describe_explains_a_stall() {
     let notice = || stderr(&cluster.cli(&["queue", "describe", "jobs"]));
     let is_explained = async || notice().contains("queue 'jobs' has made no progress for");
     cluster.runtime.block_on(until("the explanation", is_explained));
+    assert!(cluster.run_ok(&["queue", "list"]).contains("stalled"));
 }
 
 #[test]

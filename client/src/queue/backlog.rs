@@ -6,6 +6,7 @@ use highwater_wire::v1;
 use super::types::UnfinishedMessage;
 use crate::admin::Admin;
 use crate::error::AdminError;
+use crate::inspection::LossPreview;
 use crate::unary::RetryMode;
 
 /// Selects the messages that [`Admin::browse_queue`] returns.
@@ -74,9 +75,12 @@ pub struct PurgePlan {
 }
 
 impl PurgePlan {
-    /// Returns the ID of the queue that was counted.
-    pub fn queue_id(&self) -> u64 {
-        self.request.queue_id
+    /// Returns the queue's ID and the count, as a preview.
+    #[doc(hidden)]
+    pub fn preview(&self) -> LossPreview {
+        let mut preview = LossPreview::default();
+        (preview.id, preview.events) = (self.request.queue_id.to_string(), Some(self.count));
+        preview
     }
 }
 

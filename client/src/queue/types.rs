@@ -124,6 +124,8 @@ state_enum! {
         BlockedByTransaction,
         /// Only stuck messages remain, until an operator retries or skips them.
         Stuck,
+        /// Messages are ready, but the queue has made no progress for longer than a job may take.
+        Stalled,
     }
 }
 

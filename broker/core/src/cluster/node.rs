@@ -389,9 +389,7 @@ impl Node {
         partition: u32,
         accepts: impl Fn(&PartitionHandle) -> bool,
     ) -> Result<PartitionHandle, BrokerError> {
-        if let Some(why) = self.inner.claim.reason() {
-            return Err(BrokerError::NotReady { why });
-        }
+        self.check_unclaimed()?;
         let topic = found.name.as_str();
         if !topic_id.is_empty() && topic_id != found.id {
             return Err(self.if_authoritative(BrokerError::TopicIdMismatch {

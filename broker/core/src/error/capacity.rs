@@ -23,7 +23,9 @@ impl CapacityLimit {
         match self {
             Self::Topics => "number of topics (limits.topics)",
             Self::Partitions => "number of partitions (limits.partitions)",
-            Self::Groups => "groups of one coordinator (groups.groups)",
+            Self::Groups => {
+                "groups of one coordinator (groups.groups; 'broker-cli group delete --idle 30d' deletes unused ones)"
+            }
             Self::GroupBytes => "the group",
             Self::StreamPartitions => "partitions of one stream",
             Self::Queues => "number of queues",

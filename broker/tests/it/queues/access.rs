@@ -69,8 +69,9 @@ async fn each_permission_allows_exactly_its_calls() {
     for (index, (permissions, expected)) in cases.into_iter().enumerate() {
         let (queue, key) = user(&secured, &format!("user-{index}"), permissions).await;
         let by_http = http(&secured, &key, "POST", "/v1/queues/charges/receive", "").await;
-        let letters = async |method, body| {
-            http(&secured, &key, method, "/v1/queues/charges/dead-letters", body).await.code != 403
+        let letters = async |method, query, body| {
+            let path = format!("/v1/queues/charges/dead-letters{query}");
+            http(&secured, &key, method, &path, body).await.code != 403
         };
         let allows = async |method, path| http(&secured, &key, method, path, "").await.code != 403;
         let outcomes = [
@@ -86,8 +87,8 @@ async fn each_permission_allows_exactly_its_calls() {
             ("retry", is_allowed(queue.retry(all()).await)),
             ("skip", is_allowed(queue.skip(all()).await)),
             ("redrive", queue.redrive().await.err().is_none_or(|it| reason(&it) != "NOT_ALLOWED")),
-            ("letters", letters("GET", "").await),
-            ("dismiss", letters("POST", r#"{"action":"dismiss"}"#).await),
+            ("letters", letters("GET", "", "").await),
+            ("dismiss", letters("POST", "?delete_records=true", r#"{"action":"dismiss"}"#).await),
             ("browse", allows("GET", "/v1/queues/charges/messages").await),
             ("purge", allows("POST", "/v1/queues/charges/purge?dry_run=true").await),
         ];

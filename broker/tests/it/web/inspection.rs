@@ -61,7 +61,7 @@ async fn preview_counts_what_each_feature_loses() {
     let letters = "waiting_dead_letters charges 1";
     for (path, expected) in [
         (ORDERS, &[jobs, events, letters, "pending_schedules orders 1"][..]),
-        ("/v1/topics/orders/losses?retention_ms=1s", &[jobs, events]),
+        ("/v1/topics/orders/losses?retention_ms=1s", &[events]),
         ("/v1/topics/orders/losses?retention_ms=1d", &[]),
         ("/v1/topics/orders/losses?before=0:3", &["unfinished_messages charges 2"]),
         ("/v1/topics/charges.dead-letter/losses", &[letters]),
@@ -79,7 +79,7 @@ async fn preview_counts_what_each_feature_loses() {
     assert_eq!(json!(native), site.page_of(ORDERS).await);
     let lower = json!({ "config": { "retention.ms": "1s" } });
     let refused = site.send_json("PATCH", "/v1/topics/orders", &lower).await;
-    assert!(refused.body.contains("loses 5 unfinished events"), "{refused:?}");
+    assert!(refused.body.contains("has not consumed 3"), "{refused:?}");
     for query in ["before=2:0", "before=0:-1", "before=0:1,0:2", "before=", "retention_ms=soon"] {
         let response = site.send_request("GET", &format!("{ORDERS}?{query}"), "", "").await;
         assert_eq!(response.code, 400, "{query}");

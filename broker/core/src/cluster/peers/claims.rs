@@ -10,6 +10,7 @@ use futures::future::join_all;
 use highwater_wire::internal::GetFoundingStateRequest;
 
 use crate::cluster::Node;
+use crate::error::BrokerError;
 
 const CLAIM_INTERVAL: Duration = Duration::from_secs(1);
 /// A claim outlasts an election in the claiming cluster, and a turn through its absent members.
@@ -18,6 +19,12 @@ const CLAIM_LEASE: Duration = Duration::from_secs(30);
 const CLAIMED_MAX: usize = 8;
 
 impl Node {
+    /// Fails while another cluster claims this node.
+    #[inline]
+    pub fn check_unclaimed(&self) -> Result<(), BrokerError> {
+        self.inner.claim.reason().map_or(Ok(()), |why| Err(BrokerError::NotReady { why }))
+    }
+
     /// Accepts the claim in `request`, if this node has bootstrapped by itself and is still alone.
     pub(in crate::cluster) fn receive_claim(&self, request: &GetFoundingStateRequest) {
         let metadata = self.metadata();

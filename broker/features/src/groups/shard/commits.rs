@@ -61,6 +61,7 @@ impl Shard {
                 continue;
             };
             let (group, from) = (&session.group, known.offset);
+            // An unchanged offset only gets a new time.
             if from < start {
                 tracing::warn!(
                     group,
@@ -75,7 +76,7 @@ impl Shard {
             }
             let committed = CommittedOffset { offset: start, committed_at_ms: now_ms, ..known };
 
-            state.advance(group, topic_partition, committed, &mut self.output);
+            state.reset(group, topic_partition, committed, &mut self.output);
         }
     }
 

@@ -22,6 +22,7 @@ impl Authorizer {
             self.node.confirm_metadata().await?;
             self.check_credential(principal)?;
         }
+        self.node.check_unclaimed()?;
         self.authorize_operation(principal, operation, resource, Right::Admin)?;
         Ok(self.node.authorized_by(authorization(principal, operation, resource)))
     }

@@ -63,3 +63,13 @@ async fn new_filter_discards_waiting_messages_only_with_consent() {
     assert_eq!(discarded.json()["warnings"], json!([WARNING]));
     queue.until_counts(|counts| counts.ready == 0).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn purge_asks_again_if_its_count_has_doubled() {
+    const PURGE: &str = "/queues/charges/purge";
+    let (site, queue) = start().await;
+    let id = queue.get().await.unwrap().queue.unwrap().id;
+    let form = |shown: u32| format!("queue_id={id}&offsets=0%3A2&shown=%3A{shown}");
+    assert_eq!(site.submit(PURGE, &form(1)).await, PURGE);
+    assert_eq!(site.submit(PURGE, &form(2)).await, "/queues/charges?done=purged");
+}

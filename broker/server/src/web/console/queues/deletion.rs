@@ -20,6 +20,10 @@ use crate::web::console::ui::paths;
 use crate::web::console::{PageResult, command, redirect};
 use crate::web::http_error::HttpError;
 
+fn purge_preview(count: u64) -> v1::PreviewLossResponse {
+    v1::PreviewLossResponse { events: Some(count), ..Default::default() }
+}
+
 pub(super) async fn ask_to_purge(
     State(web): State<Arc<Web>>,
     PathParams(name): PathParams<String>,
@@ -42,6 +46,7 @@ pub(super) async fn ask_to_purge(
         action: &paths::queue(&name, "/purge"),
         fields: &[
             (QUEUE_ID, &plan.queue_id.to_string()),
+            (SHOWN, &shown(&purge_preview(plan.count))),
             (OFFSETS, &format_offsets(plan.end_offsets)),
         ],
         button: &format!("Purge {messages}"),
@@ -60,7 +65,7 @@ pub(super) async fn purge(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let fields = web.read_form(request, &[QUEUE_ID, OFFSETS]).await?;
+    let fields = web.read_form(request, &[QUEUE_ID, OFFSETS, SHOWN]).await?;
     let queue = frame::submitted_queue(&web, &caller, &name, &fields).await?;
     let request = v1::PurgeQueueRequest {
         queue: queue.name,
@@ -68,6 +73,13 @@ pub(super) async fn purge(
         end_offsets: read_offsets(&fields)?.into_iter().collect(),
         validate_only: false,
     };
+    let recount = v1::PurgeQueueRequest { validate_only: true, ..request.clone() };
+    if is_outdated(
+        &fields,
+        &purge_preview(web.service.queues().purge(&caller.principal, recount).await?.count),
+    ) {
+        return Ok(redirect(&paths::queue(&name, "/purge")));
+    }
     let purged = web.service.queues().purge(&caller.principal, request).await?;
     let outcome = if purged.count > 0 { "?done=purged" } else { "?done=unchanged" };
     Ok(redirect(&paths::queue(&name, outcome)))

@@ -20,7 +20,7 @@ from typing import Any
 from urllib.request import Request, urlopen
 
 NOT_ALLOWED = 4
-# The longest retention allowed. With the default, the stored offsets would expire after a week.
+# The longest retention allowed. Releases up to 0.6.0 expire offsets after a week by default.
 OFFSETS_RETENTION_MS = 3_153_600_000_000
 # Brokers run on a fixed date, because stored schedules become due and dead letters expire.
 DATE = "2026-12-31"

@@ -10,6 +10,7 @@ use highwater_client::dead_letters::Letters;
 use highwater_client::feature_level;
 use highwater_client::inspection::Change;
 use highwater_client::inspection::Consent;
+use highwater_client::inspection::LossPreview;
 use highwater_client::queue::{
     Browse, MessageFilter, MessageSelection, MessageState, NewQueue, Queue,
 };
@@ -107,8 +108,7 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
         }
         Command::Skip { events: messages, .. } => {
             if messages.all {
-                let loss = format!("discards the stuck events of queue '{}'", messages.name);
-                session.confirm(&loss)?;
+                confirm_skipping_all(session, &messages.name, messages.partition).await?;
             }
             let admin = session.connect().await?.admin();
             let skipped = admin.skip_messages(&messages.name, selection(&messages));
@@ -287,6 +287,39 @@ async fn warn_if_held_back(admin: &Admin, name: &str) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Asks until the answer covers the queue's stuck events as they are then.
+async fn confirm_skipping_all(
+    session: &Session,
+    name: &str,
+    partition: Option<u32>,
+) -> Result<(), Failure> {
+    if !session.will_ask() {
+        return session.confirm(&format!("discards the stuck events of queue '{name}'"));
+    }
+    let admin = session.connect().await?.admin();
+    let mut consent: Option<Consent> = None;
+    loop {
+        let described =
+            session.with_timeout("counting stuck events", admin.describe_queue(name)).await?;
+        let selected = described
+            .partitions
+            .iter()
+            .filter(|it| partition.is_none_or(|only| only == it.partition));
+        let mut preview = LossPreview::default();
+        preview.id = described.queue.id.to_string();
+        preview.events = selected.map(|it| Some(it.counts?.stuck)).sum();
+        if consent.is_some_and(|it| it.covers(&preview)) {
+            return Ok(());
+        }
+        let events = preview.events.map_or_else(
+            || "the stuck events".to_owned(),
+            |count| output::count(count, "stuck event"),
+        );
+        session.confirm(&format!("discards {events} of queue '{name}'"))?;
+        consent = Some(Consent::to(&preview));
+    }
 }
 
 async fn purge(session: &Session, name: &str, is_dry_run: bool) -> Result<(), Failure> {

@@ -148,8 +148,12 @@ fn a_salvage_loses_only_what_no_replica_has() {
     assert!(nodes.run_ok("cluster recover --all --dry-run").contains("damaged events"));
     nodes.run_ok("cluster recover --all");
     nodes.run_ok("cluster health --wait");
-    let all = nodes.run("consume orders");
-    assert_eq!((all.status.code(), &*all.stdout), (Some(1), &b"first\nthird\nfourth\n"[..]));
+    assert_eq!(nodes.run_ok("consume orders"), "first\nthird\nfourth\n");
+    let as_group = nodes.run("consume orders --group audit --until end");
+    assert_eq!(
+        (as_group.status.code(), &*as_group.stdout),
+        (Some(1), &b"first\nthird\nfourth\n"[..])
+    );
     let read = nodes.run("consume orders --offset 1 --until 2");
     assert_eq!(stderr(&read).matches("has lost the event at offset 1").count(), 1, "{read:?}");
 }

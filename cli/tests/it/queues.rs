@@ -210,9 +210,9 @@ fn describe_explains_a_stall() {
             wait_ms_max: 60_000,
             ..Default::default()
         };
-        tokio::spawn(async move { while queues.receive(request.clone()).await.is_ok() {} });
         // A shorter wait is no stall, and each check starts a process.
-        tokio::time::sleep(Duration::from_secs(35)).await;
+        let waiting = tokio::time::timeout(Duration::from_secs(36), queues.receive(request));
+        assert!(waiting.await.is_err(), "the second event waits for the first");
     });
     let notice = || stderr(&cluster.cli(&["queue", "describe", "jobs"]));
     let is_explained = async || notice().contains("queue 'jobs' has made no progress for");

@@ -1,5 +1,7 @@
 //! With default settings, time alone loses nothing that a named reader still needs.
 
+#![cfg(test)]
+
 use std::time::Duration;
 
 use futures::StreamExt;

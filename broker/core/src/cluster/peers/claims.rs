@@ -44,7 +44,7 @@ impl Node {
 /// Renews this cluster's claims while `node` leads its metadata, and lets a claim on `node` expire.
 pub(in crate::cluster) async fn run(node: Node) {
     let rounds = async {
-        for round in 0_usize.. {
+        for round in 0..usize::MAX {
             tokio::time::sleep(CLAIM_INTERVAL).await;
             node.inner.claim.expire(node.inner.deps.clock.monotonic());
             // A leader steps down without a live majority.

@@ -15,7 +15,7 @@ import {
 import type { pubsub_Delivery, pubsub_SubscribeResponse } from "./generated/protocol.ts";
 import { type Item, nextEvent, ReceivedEvent } from "./received.ts";
 import type { ResponseStream } from "./stream.ts";
-import { required, toNumber } from "./wire.ts";
+import { required } from "./wire.ts";
 
 const SUBSCRIBE = "PubSubService/Subscribe";
 /** A node sends a response every 2 s. */

@@ -120,7 +120,7 @@ describe("reading", { concurrency: 4 }, () => {
     await assert.rejects(readAll(client, "flights", { offset: 1 }), /an offset needs one/);
 
     const events = client.read("flights", { follow: true });
-    for (const _ of flights) await events.next();
+    for (let read = 0; read < flights.length; read++) await events.next();
     await cli(broker.servers, ["topic", "alter", "flights", "--partitions=5"]);
     for (const partition of [3, 4]) {
       await cli(broker.servers, ["produce", "flights", `--partition=${partition}`], "new");

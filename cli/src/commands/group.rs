@@ -191,7 +191,7 @@ async fn check_target(
             Err(failure) => losses::unchecked(&change, &failure),
         };
         match reset.execute {
-            true => losses::confirm_if_destructive(session, Some(change), &preview).await?,
+            true => losses::confirm_if_destructive(session, &change, &preview).await?,
             false => losses::warn(&preview),
         }
     }

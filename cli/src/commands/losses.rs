@@ -36,12 +36,51 @@ pub(super) async fn confirm_loss(session: &Session, change: Change) -> Result<()
         Err(failure) if must_exist && is_callers_mistake(&failure) => return Err(failure),
         Err(failure) => unchecked(&change, &failure),
     };
-    warn(&preview);
-    confirm(session, &[change], &preview.summary).await
+    confirm_change(session, &change, &preview).await
 }
 
-/// Asks for confirmation of the `loss` that `changes` cause, unless `--yes` was given. A question can
-/// stay open for long, so it asks again about each change that the answer no longer covers.
+/// Prints what `change` destroys according to `shown`, and asks for confirmation unless `--yes` was given.
+async fn confirm_change(
+    session: &Session,
+    change: &Change,
+    shown: &LossPreview,
+) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    confirm_preview(session, shown, async || Ok(preview(&admin, change.clone()).await)).await
+}
+
+/// Prints the loss `shown`, and asks for confirmation unless `--yes` was given. `recount` returns the
+/// loss as it is now.
+pub(super) async fn confirm_preview(
+    session: &Session,
+    shown: &LossPreview,
+    recount: impl AsyncFn() -> Result<LossPreview, Failure>,
+) -> Result<(), Failure> {
+    warn(shown);
+    session.confirm(&shown.summary)?;
+    ask_until_covered(session, Consent::to(shown), recount).await
+}
+
+/// Asks again for as long as the last answer does not cover the loss: a question can stay open for long.
+async fn ask_until_covered(
+    session: &Session,
+    mut consent: Consent,
+    recount: impl AsyncFn() -> Result<LossPreview, Failure>,
+) -> Result<(), Failure> {
+    while session.will_ask() {
+        let current = recount().await?;
+        if consent.covers(&current) {
+            break;
+        }
+        notice("the loss has changed while the question was open");
+        warn(&current);
+        session.confirm(&current.summary)?;
+        consent = Consent::to(&current);
+    }
+    Ok(())
+}
+
+/// Asks one question about the `loss` that `changes` cause, unless `--yes` was given.
 pub(super) async fn confirm(
     session: &Session,
     changes: &[Change],
@@ -51,19 +90,13 @@ pub(super) async fn confirm(
         return session.confirm(loss);
     }
     let admin = session.connect().await?.admin();
-    let previews = async || join_all(changes.iter().map(|it| preview(&admin, it.clone()))).await;
-    let mut consents = Vec::from_iter(previews().await.iter().map(Consent::to));
+    let before = join_all(changes.iter().map(|it| preview(&admin, it.clone()))).await;
     session.confirm(loss)?;
-    loop {
-        let mut current = consents.iter_mut().zip(previews().await);
-        let Some((consent, now)) = current.find(|(consent, now)| !consent.covers(now)) else {
-            return Ok(());
-        };
-        notice("the loss has changed while the question was open");
-        warn(&now);
-        session.confirm(&now.summary)?;
-        *consent = Consent::to(&now);
+    for (change, before) in changes.iter().zip(&before) {
+        let recount = async || Ok(preview(&admin, change.clone()).await);
+        ask_until_covered(session, Consent::to(before), recount).await?;
     }
+    Ok(())
 }
 
 /// Returns the broker's preview, or else an incomplete one that explains why there is none.
@@ -94,14 +127,13 @@ pub(super) fn is_destructive(preview: &LossPreview) -> bool {
 /// Prints a destructive preview, and asks for confirmation unless `--yes` was given.
 pub(super) async fn confirm_if_destructive(
     session: &Session,
-    change: Option<Change>,
+    change: &Change,
     preview: &LossPreview,
 ) -> Result<(), Failure> {
     if !is_destructive(preview) {
         return Ok(());
     }
-    warn(preview);
-    confirm(session, change.as_slice(), &preview.summary).await
+    confirm_change(session, change, preview).await
 }
 
 pub(super) async fn request(admin: &Admin, change: &Change) -> Result<LossPreview, Failure> {

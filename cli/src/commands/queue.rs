@@ -2,15 +2,12 @@
 
 mod tables;
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
 use highwater_client::dead_letters::Letters;
 use highwater_client::feature_level;
-use highwater_client::inspection::Change;
-use highwater_client::inspection::Consent;
-use highwater_client::inspection::LossPreview;
+use highwater_client::inspection::{Change, LossPreview};
 use highwater_client::queue::{
     Browse, MessageFilter, MessageSelection, MessageState, NewQueue, Queue,
 };
@@ -49,12 +46,13 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
             }
             let new = NewQueue::new(&name, topic).settings(settings).start(from);
             let new = if if_not_exists { new.if_not_exists() } else { new };
-            if deletes_events
-                && let Some(preview) =
-                    losses::preview_queue_creation(&session.connect().await?.admin(), new.clone())
-                        .await
-            {
-                losses::confirm_if_destructive(session, None, &preview).await?;
+            if deletes_events {
+                let admin = session.connect().await?.admin();
+                let preview = async || losses::preview_queue_creation(&admin, new.clone()).await;
+                if let Some(shown) = preview().await {
+                    let recount = async || Ok(preview().await.unwrap_or_else(|| shown.clone()));
+                    losses::confirm_preview(session, &shown, recount).await?;
+                }
             }
             let create = async |admin: Admin| admin.create_queue(new.clone()).await;
             let queue = session.change_with_retry(&format!("creating '{name}'"), create).await?;
@@ -289,60 +287,51 @@ async fn warn_if_held_back(admin: &Admin, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Asks until the answer covers the queue's stuck events as they are then.
 async fn confirm_skipping_all(
     session: &Session,
     name: &str,
     partition: Option<u32>,
 ) -> Result<(), Failure> {
     if !session.will_ask() {
-        return session.confirm(&format!("discards the stuck events of queue '{name}'"));
+        return session.confirm(&discarding(name, None, "stuck event").summary);
     }
     let admin = session.connect().await?.admin();
-    let mut consent: Option<Consent> = None;
-    loop {
+    let count = async || {
         let described =
             session.with_timeout("counting stuck events", admin.describe_queue(name)).await?;
         let selected = described
             .partitions
             .iter()
             .filter(|it| partition.is_none_or(|only| only == it.partition));
-        let mut preview = LossPreview::default();
+        let mut preview =
+            discarding(name, selected.map(|it| Some(it.counts?.stuck)).sum(), "stuck event");
         preview.id = described.queue.id.to_string();
-        preview.events = selected.map(|it| Some(it.counts?.stuck)).sum();
-        if consent.is_some_and(|it| it.covers(&preview)) {
-            return Ok(());
-        }
-        let events = preview.events.map_or_else(
-            || "the stuck events".to_owned(),
-            |count| output::count(count, "stuck event"),
-        );
-        session.confirm(&format!("discards {events} of queue '{name}'"))?;
-        consent = Some(Consent::to(&preview));
-    }
+        Ok(preview)
+    };
+    losses::confirm_preview(session, &count().await?, count).await
+}
+
+/// Describes the loss of a queue's events. `count` is `None` if their number is unknown.
+fn discarding(queue: &str, count: Option<u64>, noun: &str) -> LossPreview {
+    let events = count.map_or_else(|| format!("the {noun}s"), |count| output::count(count, noun));
+    let mut preview = LossPreview::default();
+    preview.summary = format!("discards {events} of queue '{queue}'");
+    preview.events = count;
+    preview
 }
 
 async fn purge(session: &Session, name: &str, is_dry_run: bool) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
     let context = format!("purging '{name}'");
-    let mut plan = session.with_timeout(&context, admin.plan_purge(name)).await?;
-    loop {
-        let planned = output::count(plan.count, "event");
-        if is_dry_run {
-            let view = ChangedCountView { count: plan.count };
-            return report(session, &view, &format!("would purge {planned}"));
-        }
-        session.confirm(&format!("discards {planned} of queue '{name}'"))?;
-        if !session.will_ask() {
-            break;
-        }
-        let current = session.with_timeout(&context, admin.plan_purge(name)).await?;
-        if Consent::to(&plan.preview()).covers(&current.preview()) {
-            break;
-        }
-        notice("the loss has changed while the question was open");
-        plan = current;
+    let plan = session.with_timeout(&context, admin.plan_purge(name)).await?;
+    if is_dry_run {
+        let summary = format!("would purge {}", output::count(plan.count, "event"));
+        return report(session, &ChangedCountView { count: plan.count }, &summary);
     }
+    let loss = |count| discarding(name, Some(count), "event");
+    let recount =
+        async || session.with_timeout(&context, admin.recount_purge(&plan)).await.map(loss);
+    losses::confirm_preview(session, &loss(plan.count), recount).await?;
     let purged = session.with_timeout(&context, admin.purge_queue(&plan)).await;
     let count = purged.map_err(|it| it.and_hint("some partitions may have been purged"))?;
     let summary = format!("purged {}", output::count(count, "event"));

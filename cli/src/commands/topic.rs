@@ -198,7 +198,7 @@ async fn confirm_growth(
         Err(failure) if losses::is_callers_mistake(&failure) => return Ok(()),
         Err(failure) => losses::unchecked(&change, &failure),
     };
-    losses::confirm_if_destructive(session, Some(change), &preview).await
+    losses::confirm_if_destructive(session, &change, &preview).await
 }
 
 /// Fails unless a topic with `count` partitions has all the `selected` ones.

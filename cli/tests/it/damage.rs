@@ -61,6 +61,7 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
     let nodes = Nodes::start(1);
     nodes.run_ok("topic create orders -p1");
     ["first\n", "second\n", "damaged\n"].iter().for_each(|it| nodes.produce("produce orders", it));
+    nodes.run_ok("consume orders --group audit -n 1");
     let backup = format!("backup create {}", nodes.dir.path().join("backup").display());
     nodes.run_ok(&backup);
     // A start empties the append journal, which would otherwise repair the segment.
@@ -76,6 +77,7 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
         assert_eq!(recovered[0]["lost_offsets"], json!([{"start": 2, "end": 3}]));
     });
     assert!(nodes.run_ok("cluster health --wait").starts_with("healthy\n"));
+    nodes.until_output("cluster health", "group 'audit' will pass over events");
     nodes.produce("produce orders", "fourth\n");
     let read = nodes.run("consume orders -f %o:%v,");
     assert_eq!(stdout(&read), "0:first,1:second,3:fourth,");

@@ -6,7 +6,6 @@ use highwater_wire::v1;
 use super::types::UnfinishedMessage;
 use crate::admin::Admin;
 use crate::error::AdminError;
-use crate::inspection::LossPreview;
 use crate::unary::RetryMode;
 
 /// Selects the messages that [`Admin::browse_queue`] returns.
@@ -74,16 +73,6 @@ pub struct PurgePlan {
     request: v1::PurgeQueueRequest,
 }
 
-impl PurgePlan {
-    /// Returns the queue's ID and the count, as a preview.
-    #[doc(hidden)]
-    pub fn preview(&self) -> LossPreview {
-        let mut preview = LossPreview::default();
-        (preview.id, preview.events) = (self.request.queue_id.to_string(), Some(self.count));
-        preview
-    }
-}
-
 impl Admin {
     /// Returns a page of a queue's unfinished messages, without delivering them.
     pub async fn browse_queue(&self, Browse(request): Browse) -> Result<BrowsePage, AdminError> {
@@ -104,6 +93,12 @@ impl Admin {
         let v1::PurgeQueueResponse { count, queue_id, end_offsets } =
             self.call(RetryMode::Always, dry_run).await?;
         Ok(PurgePlan { count, request: v1::PurgeQueueRequest { queue_id, end_offsets, ..request } })
+    }
+
+    /// Counts the messages that `plan` would discard now. Some that were in flight may have returned.
+    pub async fn recount_purge(&self, plan: &PurgePlan) -> Result<u64, AdminError> {
+        let dry_run = v1::PurgeQueueRequest { validate_only: true, ..plan.request.clone() };
+        Ok(self.call(RetryMode::Always, dry_run).await?.count)
     }
 
     /// Discards the ready, delayed and stuck messages that were published before the plan, and

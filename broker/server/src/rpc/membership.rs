@@ -120,9 +120,13 @@ async fn run<'a>(
                 Ok(None) | Err(_) => return StreamEnd::Closed,
             },
             message = session.receive() => {
-                let message = match message {
+                let opened = match message {
                     Ok(message) => session.open(message).await,
                     Err(error) => return fail(error),
+                };
+                let message = match opened {
+                    Ok(message) => message,
+                    Err(error) => return StreamEnd::Failed(context.status(&error)),
                 };
                 let message = match response(context, message) {
                     Ok(message) => message,

@@ -46,6 +46,16 @@ fn is_allowed<T>(outcome: Result<T, Status>) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn administrator_of_a_topic_may_only_end_a_queues_hold() {
+    let (secured, _) = start_secured().await;
+    let (queue, _) = user(&secured, "owner", &["admin topic orders"]).await;
+    assert!(!is_allowed(queue.update(&[("retention", "acknowledged")], &[]).await));
+    assert!(!is_allowed(queue.update(&[("retention", "topic"), ("paused", "true")], &[]).await));
+    assert!(is_allowed(queue.update(&[("retention", "topic")], &[]).await));
+    assert!(!is_allowed(queue.get().await), "the queue no longer holds the topic");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_permission_allows_exactly_its_calls() {
     let (secured, _) = start_secured().await;
     let cases: [(&[&str], &str); 8] = [

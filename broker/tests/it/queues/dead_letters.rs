@@ -114,6 +114,24 @@ async fn late_acknowledgement_closes_the_letter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn redrive_of_a_group_reaches_no_queue_and_other_groups_only_with_consent() {
+    let it = Fixture::start(1).await;
+    let clients = it.broker.clients();
+    for group in [QUEUE, "audit"] {
+        let offsets =
+            vec![v1::CommittedOffset { topic: TOPIC.into(), offset: 1, ..Default::default() }];
+        let commit = v1::CommitOffsetsRequest { group: group.into(), offsets };
+        clients.groups().commit_offsets(commit).await.unwrap();
+    }
+    let step = it.admin.redrive(Letters::of_group(QUEUE)).await.unwrap();
+    assert_eq!((step.republished, step.rejected), (0, 1), "{step:?}");
+    let step = it.admin.redrive(Letters::of_group(QUEUE).republish(true)).await.unwrap();
+    assert_eq!(step.republished, 1);
+    clients.publish(TOPIC, 0, &["next"]).await;
+    assert_eq!(it.queue.take(1).await[0].record.as_ref().unwrap().offset, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn letter_of_a_queue_cannot_be_dismissed_as_a_groups() {
     let it = Fixture::start(1).await;
     let step = it.admin.dismiss(Letters::of_group(QUEUE)).await.unwrap();

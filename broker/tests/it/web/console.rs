@@ -72,7 +72,8 @@ async fn retention_needs_a_unit_and_a_change_that_deletes_needs_confirmation() {
         );
         assert!(text(&site.page("/topics/orders").await).contains("Retention unlimited"));
     }
-    site.submit(path, "retention=30s&confirmed=delete").await;
+    let answer = manage::hidden_fields(&site.question(path, "retention=30s").await);
+    site.submit("/topics/orders/settings", &answer).await;
     assert!(text(&site.page("/topics/orders").await).contains("Retention 30s"));
 }
 

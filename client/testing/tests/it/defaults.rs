@@ -158,3 +158,38 @@ async fn idempotency_key_with_other_contents_fails_unless_the_first_wins() {
     assert_eq!(keyed().send("cancelled").await.unwrap_err().reason(), reason::ID_REUSED);
     assert!(keyed().first_wins().send("cancelled").await.unwrap().duplicate);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_group_that_retention_has_overtaken_makes_room_for_another() {
+    let broker = Broker::start_with(|config| {
+        config.topics.retention_check_ms = 10;
+        (config.groups.offsets_partitions, config.groups.groups) = (1, 2);
+    })
+    .await;
+    let client = broker.client().await;
+    let join = async |group| client.consumer("orders").group(group).subscribe().await;
+    let read = async |group, count| {
+        let mut events = join(group).await.unwrap();
+        for _ in 0..count {
+            soon("an event", events.next()).await.unwrap().unwrap();
+        }
+        events.commit().await.unwrap();
+        events.close().await;
+    };
+    broker.create_topic("orders", 1).await;
+    publish(&client, "orders", 2).await;
+    read("behind", 1).await;
+    read("current", 2).await;
+    until("the finding", async || {
+        let health = client.admin().check_health(None).await.unwrap();
+        health.notices.iter().any(|it| it.contains("stores 2 consumer groups"))
+    })
+    .await;
+    let is_stored =
+        async |group| client.admin().group_offsets(group).await.is_ok_and(|it| !it.is_empty());
+    assert!(is_stored("behind").await);
+    pass_a_month(&broker, &client).await;
+    until("the deletion", async || !is_stored("behind").await).await;
+    assert!(is_stored("current").await);
+    join("new").await.unwrap();
+}

@@ -17,6 +17,7 @@ use crate::groups::{
     Heartbeat, JoinSpec, MemberConnection, MemberOffset, MemberProtocol, OwnedPartition, ToMember,
 };
 use crate::net::wait_until_set;
+use crate::service::CallError;
 use crate::service::Cursor;
 use crate::service::FaultPoint;
 
@@ -95,8 +96,11 @@ impl GroupSession<'_> {
 
     /// Prepares a message for the member: withholds inherited partitions of hidden topics, and
     /// advances offsets whose records retention has deleted.
-    pub(crate) async fn open(&mut self, SealedMessage(mut message): SealedMessage) -> ToMember {
-        let ToMember::Assignment { partitions, .. } = &mut message else { return message };
+    pub(crate) async fn open(
+        &mut self,
+        SealedMessage(mut message): SealedMessage,
+    ) -> Result<ToMember, CallError> {
+        let ToMember::Assignment { partitions, .. } = &mut message else { return Ok(message) };
         let mut is_visible = self.service.authorizer.topic_filter(self.principal);
         let mut is_hidden = |topic: &str| !self.spec.topics.contains(topic) && !is_visible(topic);
         let hidden = partitions.extract_if(.., |it| is_hidden(&it.owned.topic));
@@ -106,7 +110,7 @@ impl GroupSession<'_> {
             // Their previous reader is already fenced.
             self.connection.release(hidden).await;
         }
-        self.mark_missed_tombstones(partitions).await;
+        self.mark_missed_tombstones(partitions).await?;
         if self.reports_gaps {
             // The lookup omits partitions that are being revoked, whose last commit may still skip.
             self.gaps.retain(|gap| partitions.iter().any(|it| it.is_revoking && it.owned == gap.0));
@@ -116,12 +120,15 @@ impl GroupSession<'_> {
         } else {
             self.record_skips(self.service.partitions.skip_deleted_offsets(partitions).await).await;
         }
-        message
+        Ok(message)
     }
 
     /// Marks the partitions in which tombstones have expired since the group's last commit, and renews
-    /// those commits, so that the group is told once.
-    async fn mark_missed_tombstones(&self, assigned: &mut [AssignedPartition]) {
+    /// those commits, so that the group is told once. Fails if a leader cannot say: the member joins again.
+    async fn mark_missed_tombstones(
+        &self,
+        assigned: &mut [AssignedPartition],
+    ) -> Result<(), CallError> {
         let view = self.service.node.shared_view();
         let topics = BTreeSet::from_iter(assigned.iter().map(|it| it.owned.topic.clone()));
         for topic in topics.iter().filter_map(|name| view.topics.get(name)) {
@@ -131,8 +138,7 @@ impl GroupSession<'_> {
                 cursor.next.extend(it.committed.map(|offset| (it.owned.partition, offset)));
                 cursor.issued_ms = cursor.issued_ms.max(it.committed.map(|_| it.committed_at_ms));
             }
-            let missed =
-                self.service.cursors.missed_tombstones(topic, &cursor).await.unwrap_or_default();
+            let missed = self.service.cursors.missed_tombstones(topic, &cursor).await?;
             let mut renewed = Vec::new();
             for it in assigned.iter_mut().filter(|it| is_read(it)) {
                 if let Some(gap) = missed.iter().find(|gap| gap.partition == it.owned.partition) {
@@ -142,6 +148,7 @@ impl GroupSession<'_> {
             }
             self.record_skips(renewed).await;
         }
+        Ok(())
     }
 
     /// Has the coordinator commit these log starts, and log and count the offsets before them.

@@ -31,7 +31,10 @@ impl InspectionService {
         let findings = Vec::from_iter(topics).into_iter().map(|(topic, ends)| async move {
             let predicate =
                 format!("will pass over events that {} has lost", Resource::Topic(&topic));
-            let groups = self.groups_before(principal, &topic, &ends).await;
+            let Some(groups) = self.groups_before(principal, &topic, &ends).await else {
+                let what = format!("the groups of {}", Resource::Topic(&topic));
+                return vec![Finding::unchecked(Resource::Topic(&topic), &what)];
+            };
             let finding = |group: &String| {
                 Finding::about(Kind::GroupBeforeGap, Resource::Group(group), &predicate)
                     .command("group describe")
@@ -51,21 +54,28 @@ impl InspectionService {
         let Some(end) = plan.lost.iter().chain(&plan.withheld).map(|it| it.end).max() else {
             return;
         };
-        let groups =
-            self.groups_before(principal, &target.topic, &[(target.partition, end)].into()).await;
+        let ends = [(target.partition, end)].into();
+        let Some(groups) = self.groups_before(principal, &target.topic, &ends).await else {
+            plan.warnings.push(
+                "may make groups pass over lost events; their offsets could not be checked"
+                    .to_owned(),
+            );
+            return;
+        };
         let warning =
             |group: &String| format!("makes {} pass over lost events", Resource::Group(group));
         plan.warnings.extend(groups.iter().map(warning));
     }
 
+    /// Returns `None` if the coordinators do not respond.
     async fn groups_before(
         &self,
         principal: &Principal,
         topic: &str,
         ends: &GapEnds,
-    ) -> Vec<String> {
-        let reports = in_time(self.group_service.reports_of_topic(principal, topic)).await;
-        let mut groups = reports.map(|it| it.items).unwrap_or_default();
+    ) -> Option<Vec<String>> {
+        let mut groups =
+            in_time(self.group_service.reports_of_topic(principal, topic)).await?.items;
         groups.retain(|group| {
             group.partitions.iter().filter(|it| it.topic == topic).any(|it| {
                 let start = it.offsets.as_ref().map_or(0, |offsets| offsets.start);
@@ -74,6 +84,6 @@ impl InspectionService {
                     .is_some_and(|(committed, end)| committed.max(start) < *end)
             })
         });
-        groups.into_iter().map(|it| it.group).collect()
+        Some(groups.into_iter().map(|it| it.group).collect())
     }
 }

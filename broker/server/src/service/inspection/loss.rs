@@ -182,16 +182,6 @@ impl InspectionService {
         Ok(preview.of(topic.id.clone()))
     }
 
-    /// Describes what adding partitions to `topic` breaks.
-    pub(crate) async fn growth_warnings(&self, principal: &Principal, topic: &str) -> Vec<String> {
-        let Ok(topic) = self.node.topic(topic, "") else { return Vec::new() };
-        self.growth_losses(principal, &topic)
-            .await
-            .into_iter()
-            .map(|it| it.message.text())
-            .collect()
-    }
-
     /// Finds what relies on a key staying in its partition.
     async fn growth_losses(&self, principal: &Principal, topic: &TopicView) -> Vec<Finding> {
         let (view, resource) = (self.node.shared_view(), Resource::Topic(&topic.name));

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::consent::{DELETE_RECORDS, reject_losses};
 use super::listing::Selection;
 use super::{TOPICS_PATH, query};
-use crate::service::{UpdatePlan, offset_range, topic_config};
+use crate::service::{offset_range, topic_config};
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -240,13 +240,13 @@ pub(super) async fn change(
             let request = v1::SetReplicationFactorRequest { validate_only: true, ..request };
             service.cluster().set_replication_factor(principal, request).await?;
         }
-        if !may_delete_records {
-            check_keeps_records(&web, &caller, &update.plan().await?).await?;
-        }
-        if let Some(partitions) = partitions
-            && partitions.get() as usize > update.size()?.0
-        {
-            warnings = service.inspection().growth_warnings(principal, &name).await;
+        let plan = update.plan().await?;
+        let preview = service.inspection().preview_update(principal, &plan).await?;
+        warnings.extend(preview.losses.into_iter().map(|it| it.text));
+        if !may_delete_records && (plan.deletion.is_destructive() || !warnings.is_empty()) {
+            reject_losses(
+                &[vec![format!("this change {}", preview.summary)], warnings.clone()].concat(),
+            )?;
         }
         warnings.extend(update.apply().await?);
     }
@@ -294,17 +294,4 @@ pub(super) fn settings(
 /// Returns the settings that are to have their default.
 pub(super) fn null_keys(config: &BTreeMap<String, Value>) -> Vec<String> {
     config.iter().filter(|(_, value)| value.is_null()).map(|(key, _)| key.clone()).collect()
-}
-
-async fn check_keeps_records(
-    web: &Web,
-    caller: &Caller,
-    plan: &UpdatePlan,
-) -> Result<(), HttpError> {
-    let preview = web.service.inspection().preview_update(&caller.principal, plan).await?;
-    if !plan.deletion.is_destructive() && preview.losses.is_empty() {
-        return Ok(());
-    }
-    let summary = std::iter::once(format!("this change {}", preview.summary));
-    reject_losses(&Vec::from_iter(summary.chain(preview.losses.into_iter().map(|it| it.text))))
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::transaction_access::producer::Producer;
 
 /// Encodes the hidden fields of a page's form, as a browser would submit them.
-fn hidden_fields(page: &str) -> String {
+pub(super) fn hidden_fields(page: &str) -> String {
     let fields = page.split(r#"<input type="hidden" name=""#).skip(1).map(|input| {
         let mut quoted = input.split('"');
         (quoted.next().unwrap(), quoted.nth(1).unwrap().replace("&amp;", "&"))
@@ -27,7 +27,7 @@ impl WebBroker {
     }
 
     /// Submits a form that must be answered with a question, and returns that page.
-    async fn question(&self, path: &str, form: &str) -> String {
+    pub(super) async fn question(&self, path: &str, form: &str) -> String {
         let response = self.send_request("POST", path, "", form).await;
         assert_eq!(response.code, 200, "{form}: {response:?}");
         response.body
@@ -73,7 +73,7 @@ async fn mistake_is_shown_beside_its_field_and_the_input_is_kept() {
         ("/topics/orders/settings", "segment.ms=1h", "retention.ms", "30"),
         ("/topics/orders/settings", "", "segment.bytes", "1KiB"),
         ("/topics/orders/settings", "", "min.cleanable.dirty.ratio", "2"),
-        ("/topics/orders/partitions", "confirmed=true", "partitions", "1"),
+        ("/topics/orders/partitions", "confirmed=true&shown=:", "partitions", "1"),
         ("/topics/orders/replication", "", "replication_factor", "3"),
         ("/topics/orders/trim", "", "before", "soon"),
         ("/topics/orders/trim", "partition=0", "before", "7"),

@@ -29,9 +29,9 @@ async fn console_counts_unmatched_messages_and_offers_to_keep_them() {
         assert!(question.contains(part), "{part} is not in {question}");
     }
     assert_eq!(queue.get().await.unwrap().queue.unwrap().settings["filter"], "");
-    site.submit(SETTINGS, &format!("{}&confirmed=keep", form("x"))).await;
+    site.submit(SETTINGS, &format!("{}&confirmed=keep&shown=:", form("x"))).await;
     queue.until_counts(|counts| counts.ready == 2).await;
-    site.submit(SETTINGS, &format!("{}&confirmed=discard", form("y"))).await;
+    site.submit(SETTINGS, &format!("{}&confirmed=discard&shown=:", form("y"))).await;
     queue.until_counts(|counts| counts.ready == 0).await;
 }
 

@@ -2,21 +2,13 @@
 
 use highwater_proto::v1::{self, SettleAction};
 
+use super::manage::hidden_fields;
 use super::text;
 use crate::harness::*;
 use crate::queues::client::*;
 use crate::web::WebBroker;
 
 const PAGE: &str = "/queues/charges";
-
-/// Returns what a page's confirmation would post.
-fn hidden_fields(page: &str) -> String {
-    let fields = page.split(r#"type="hidden" name=""#).skip(1).map(|rest| {
-        let parts: Vec<&str> = rest.splitn(4, '"').collect();
-        format!("{}={}", parts[0], parts[2])
-    });
-    Vec::from_iter(fields).join("&")
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn confirmation_does_not_apply_to_a_later_queue_of_the_same_name() {

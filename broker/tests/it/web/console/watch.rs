@@ -49,7 +49,7 @@ async fn group_is_stuck_while_its_member_does_not_commit_and_stopped_once_it_lea
 
     assert!(member.commit(&assigned[0], 3).await.error.is_none());
     wait_for_text(&site, "/", "Every consumer group has caught up").await;
-    let refused = site.send_request("POST", "/groups/billing/delete", "", "").await;
+    let refused = site.send_request("POST", "/groups/billing/delete", "", "shown=:").await;
     assert_eq!(refused.code, 409, "{refused:?}");
     wait_for_text(&site, "/groups/billing/delete", "Stop its 1 member first").await;
 
@@ -59,7 +59,12 @@ async fn group_is_stuck_while_its_member_does_not_commit_and_stopped_once_it_lea
     wait_for_text(&site, "/groups/billing", "stopped since 2").await;
     wait_for_text(&site, "/", "Group billing has stopped, with 1 event waiting").await;
     wait_for_text(&site, "/groups/billing/delete", "orders 0 3 1 This deletes group").await;
-    let list = site.submit("/groups/billing/delete", "").await;
+    assert_eq!(
+        site.submit("/groups/billing/delete", "").await,
+        "/groups/billing/delete",
+        "it asks first"
+    );
+    let list = site.submit("/groups/billing/delete", "shown=:").await;
     assert!(text(&site.page(&list).await).contains("0 groups"));
 }
 

@@ -84,7 +84,7 @@ pub(super) fn groups<'a>(jobs: impl Iterator<Item = &'a Job>) -> BTreeSet<&'a st
 }
 
 impl Restorer<'_> {
-    pub(super) async fn plan(&self, topics: Vec<SelectedTopic>) -> Result<Plan, Failure> {
+    pub(super) async fn plan(&self, mut topics: Vec<SelectedTopic>) -> Result<Plan, Failure> {
         let Self { session, admin, .. } = self;
         let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
         let level = cluster.broker.feature_level;
@@ -97,6 +97,7 @@ impl Restorer<'_> {
             return Err(Failure::error(message)
                 .hint("upgrade all nodes and run 'broker-cli cluster finalize'"));
         }
+        topics.iter_mut().flat_map(|it| &mut it.queues).for_each(|it| it.upgrade_to(level));
         // A partition with replicas on dead nodes may never elect a leader.
         let live = cluster.nodes.iter().filter(|it| it.alive && it.state != NodeState::Draining);
         let nodes = u32::try_from(live.count()).unwrap_or(u32::MAX).max(1);

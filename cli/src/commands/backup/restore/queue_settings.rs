@@ -75,7 +75,7 @@ pub(super) fn fit_unfinished(queues: &mut [SelectedQueue]) {
         queue.saved.partitions.iter().all(|it| it.unfinished.len() <= UNFINISHED_GUARANTEED)
     });
     let mut used = BTreeMap::<usize, usize>::new();
-    for SelectedQueue { name, saved } in queues {
+    for SelectedQueue { name, saved, .. } in queues {
         for (partition, progress) in saved.partitions.iter_mut().enumerate() {
             if fit(progress, used.entry(partition).or_default()) {
                 let (name, offset) = (name.escape_debug(), progress.end_offset);

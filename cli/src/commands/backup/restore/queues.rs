@@ -182,7 +182,7 @@ impl Restorer<'_> {
     /// Gives the queues their saved settings. With `retention=acknowledged`, one queue deletes what
     /// the others have finished too, so all of them must be restored first.
     pub(super) async fn start_queues(&self, plan: &Plan) -> Result<(), Failure> {
-        for (_, SelectedQueue { name, saved }) in queues(plan) {
+        for (_, SelectedQueue { name, saved, .. }) in queues(plan) {
             let unset = queue_settings::suspended()
                 .into_keys()
                 .filter(|key| !saved.config.contains_key(key));

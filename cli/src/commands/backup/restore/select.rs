@@ -34,6 +34,8 @@ pub(super) struct SelectedTopic {
 
 /// A saved queue to restore.
 pub(super) struct SelectedQueue {
+    /// The feature level of the cluster that was backed up.
+    feature_level: u32,
     /// The queue's name in the cluster.
     pub(super) name: String,
     pub(super) saved: SavedQueue,
@@ -388,22 +390,31 @@ impl SelectedTopic {
 /// Returns the queues of a topic, under their saved names.
 fn queues_of(run: &Run, topic: &str) -> impl Iterator<Item = SelectedQueue> {
     let queues = run.queues.iter().filter(move |(_, saved)| saved.topic == topic);
-    queues.map(|(name, saved)| {
-        let mut saved = saved.clone();
-        if run.feature_level < feature_level::SAFE_QUEUES && name.contains(':') {
-            adopt_share_defaults(&mut saved);
-        }
-        SelectedQueue { name: name.clone(), saved }
+    let feature_level = run.feature_level;
+    queues.map(move |(name, saved)| SelectedQueue {
+        name: name.clone(),
+        saved: saved.clone(),
+        feature_level,
     })
 }
 
-/// Changes a share group's queue as finalizing the upgrade to 0.7.0 does.
-fn adopt_share_defaults(saved: &mut SavedQueue) {
-    if !saved.share_group_config.contains_key("share.isolation.level") {
-        saved.config.remove("isolation");
-    }
-    if let Some(action) = saved.config.get_mut("on_failure").filter(|action| *action == "drop") {
-        "drop-rejected".clone_into(action);
+impl SelectedQueue {
+    /// Changes a share group's queue as finalizing the upgrade to `level` would have done.
+    pub(super) fn upgrade_to(&mut self, level: u32) {
+        let is_share_queue = self.name.contains(':');
+        if !(is_share_queue
+            && (self.feature_level + 1..=level).contains(&feature_level::SAFE_QUEUES))
+        {
+            return;
+        }
+        let saved = &mut self.saved;
+        if !saved.share_group_config.contains_key("share.isolation.level") {
+            saved.config.remove("isolation");
+        }
+        if let Some(action) = saved.config.get_mut("on_failure").filter(|action| *action == "drop")
+        {
+            "drop-rejected".clone_into(action);
+        }
     }
 }
 

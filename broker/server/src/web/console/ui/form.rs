@@ -26,10 +26,10 @@ pub(in crate::web) fn shown(preview: &v1::PreviewLossResponse) -> String {
     Consent::to(&preview.clone().into()).to_string()
 }
 
-/// Returns whether the question that `fields` answer has shown another loss than the `current` one.
+/// Returns true unless `fields` answer a question that has shown the `current` loss.
 pub(in crate::web) fn is_outdated(fields: &Parameters, current: &v1::PreviewLossResponse) -> bool {
     let covers = |consent: Consent| consent.covers(&current.clone().into());
-    fields.text(SHOWN).is_some_and(|shown| !Consent::parse(shown).is_some_and(covers))
+    !fields.text(SHOWN).and_then(Consent::parse).is_some_and(covers)
 }
 /// The field that [`Form::initial`] adds.
 pub(in crate::web) const INITIAL: &str = "initial";

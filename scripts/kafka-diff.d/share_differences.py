@@ -4,12 +4,6 @@ from transaction_compare import Intended
 
 INTENDED = [
     Intended(
-        "DescribeConfigs of the group.*",
-        kafka=("read_uncommitted",),
-        highwater=("read_committed",),
-        reason="by default, a share group runs no job of an aborted transaction",
-    ),
-    Intended(
         "DeleteShareGroupOffsets again.*.topic_id",
         kafka=(None,),
         highwater=("topic",),

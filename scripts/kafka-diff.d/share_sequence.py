@@ -21,7 +21,12 @@ from wire import Connection, batch
 STEPS = 40
 ACCEPT, RELEASE, REJECT, RENEW = 1, 2, 3, 4
 GROUP_RESOURCE = 32
-CONFIG = {"share.auto.offset.reset": "earliest", "share.record.lock.duration.ms": "60000"}
+CONFIG = {
+    "share.auto.offset.reset": "earliest",
+    "share.record.lock.duration.ms": "60000",
+    # Only Highwater has this default.
+    "share.isolation.level": "read_committed",
+}
 DELIVERY_LIMIT = 5
 FETCH_WAIT_MS = 100
 # No response shows that Kafka has noticed a closed connection.
@@ -180,7 +185,7 @@ class Sequence:
         self.configure("unknown key", {"share.unknown": "1"})
         self.configure("invalid value", {"share.auto.offset.reset": "none"})
         self.configure("before the group exists", CONFIG)
-        keys = [*CONFIG, "share.isolation.level", "share.heartbeat.interval.ms", "share.session.timeout.ms"]
+        keys = [*CONFIG, "share.heartbeat.interval.ms", "share.session.timeout.ms"]
         resources = [{"resource_type": GROUP_RESOURCE, "resource_name": self.group, "configuration_keys": keys}]
 
         def is_applied() -> bool:

@@ -69,7 +69,8 @@ COPY --from=builder /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certifi
 USER 10001:10001
 WORKDIR /var/lib/highwater
 ENV HIGHWATER__NODE__DATA_DIR=/var/lib/highwater
-# Listen on all of the container's interfaces; only explicitly published ports are exposed on the host.
+# Listen on all of the container's interfaces. The node is then ready only with authorization, or
+# with HIGHWATER__AUTH__ANONYMOUS=accepted.
 ENV HIGHWATER__LISTEN__CLIENT=0.0.0.0:7420
 ENV HIGHWATER__LISTEN__ADVERTISE=localhost:7420
 ENV HIGHWATER__LISTEN__HTTP=0.0.0.0:7422

@@ -51,7 +51,8 @@ x-environment: &environment
   HIGHWATER__WEB__LISTEN: 0.0.0.0:7424
   HIGHWATER__SCHEMAS__LISTEN: 0.0.0.0:8081
   HIGHWATER__WEB__HOSTS: node1,node2,node3
-  # The console needs no login here, so only this machine and the other containers may reach it.
+  # Clients need no login here, so only this machine and the other containers may reach the ports.
+  HIGHWATER__AUTH__ANONYMOUS: accepted
   HIGHWATER__WEB__ALLOW_CHANGES: "true"
   HIGHWATER__LOG__FORMAT: pretty
   # For broker-cli inside a node, where the other nodes' published ports cannot be reached.

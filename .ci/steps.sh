@@ -316,7 +316,7 @@ step_upgrade() {
     mapfile -t commits < <(releases)
     HIGHWATER_RELEASES=$(scripts/releases "${commits[@]}")
     export HIGHWATER_RELEASES RUST_TEST_THREADS=$test_threads
-    if is_brief; then run_tests "${commits[@]/#/rolling_upgrade_from_}"; else run_ignored 'the released binaries'; fi
+    if is_brief; then run_tests "${commits[@]/#/rolling_upgrade_from_}" exposed_cluster_stops_upgrading; else run_ignored 'the released binaries'; fi
 }
 
 # The mapping's unsafe code under AddressSanitizer: readers that hold slices while segments retire, are cut and written over.

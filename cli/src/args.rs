@@ -37,7 +37,7 @@ pub(crate) use backup::{
     Backup, BackupLocation, CreateBackup, CredentialSource, Prune, Restore, RestoreTopic,
     RunChoice, StoreArgs,
 };
-pub(crate) use cluster::{BalanceMode, Cluster, LostEvents};
+pub(crate) use cluster::{BalanceMode, Cluster, ClusterInit, LostEvents};
 pub(crate) use consume::{Consume, PositionOrFormat};
 pub(crate) use dead_letters::{GroupLetterArgs, LetterArgs};
 pub(crate) use mirror::{Mirror, MirrorDefinition, MirrorStop};

@@ -15,6 +15,7 @@ mod export;
 mod finalize;
 mod group;
 mod health;
+mod init;
 mod losses;
 mod lost_events;
 mod mirror;
@@ -337,6 +338,7 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
             }
             recover::run(session, topic.as_deref().zip(partition), from, choice, dry_run).await
         }
+        Cluster::Init(args) => init::run(session, args),
         Cluster::LostEvents(args) => lost_events::run(session, args).await,
         Cluster::Members { none_at } => cluster::members(session, &none_at).await,
         Cluster::TransferLeader { topic, partition, to } => {

@@ -148,10 +148,11 @@ pub struct Explanation {
     pub why: String,
 }
 
-const ACTIONS: [(&str, v1::RightWord); 4] = [
+const ACTIONS: [(&str, v1::RightWord); 5] = [
     ("see", v1::RightWord::See),
     ("publish", v1::RightWord::Publish),
     ("consume", v1::RightWord::Consume),
+    ("ask", v1::RightWord::Ask),
     ("admin", v1::RightWord::Admin),
 ];
 
@@ -178,7 +179,7 @@ impl FromStr for Right {
         };
         right.ok_or_else(|| {
             format!(
-                "'{text}' is not a valid permission: use see|publish|consume|admin, followed by topic NAME, group NAME, queue NAME, transaction NAME, subject NAME or cluster"
+                "'{text}' is not a valid permission: use see|publish|consume|ask|admin, followed by topic NAME, group NAME, queue NAME, transaction NAME, subject NAME or cluster"
             )
         })
     }

@@ -312,7 +312,7 @@ impl Right {
     pub fn acls(&self, user: &str) -> Vec<Acl> {
         use AclOperation as Op;
         use AclResourceType::{Cluster, Group, Queue, Subject, Topic, TransactionalId};
-        use v1::RightWord::{Admin, Consume, Publish, See};
+        use v1::RightWord::{Admin, Ask, Consume, Publish, See};
 
         let (resource_type, name) = match ResourceType::of(&self.0) {
             Some(ResourceType::Topic) => (Topic, self.0.name.as_str()),
@@ -328,7 +328,7 @@ impl Right {
         let operations: &[Op] = match (self.0.word(), resource_type) {
             (See, Topic) => &[Op::Describe, Op::DescribeConfigs],
             (See, _) => &[Op::Describe],
-            (Publish, Topic | TransactionalId | Subject) => &[Op::Write],
+            (Publish, Topic | TransactionalId | Subject) | (Ask, Group) => &[Op::Write],
             (Consume, Topic | Group | Queue | Subject) => &[Op::Read],
             (Admin, Topic) => &[Op::Create, Op::Delete, Op::Alter, Op::AlterConfigs],
             (Admin, Group) => &[Op::Delete, Op::Alter],

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use highwater_wire::plaintext;
 use highwater_wire::{pem, typed};
 use tokio::time::Instant;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
@@ -272,6 +273,14 @@ impl ClientBuilder {
         config.bootstrap = bootstrap;
         config.tls = tls.load(scheme, &servers)?;
         config.authorization = credentials.map(AuthHeader::new).transpose()?;
+        if config.has_plain_secret() {
+            let checked = config.bootstrap.iter().try_for_each(|it| plaintext::check_secret(it));
+            checked.map_err(|why| ConnectError::InvalidOption {
+                what: "servers",
+                value: servers,
+                why,
+            })?;
+        }
         Ok(config)
     }
 }

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use highwater_transport::grpc;
 use highwater_wire::admin_socket::parse_node_address;
+use highwater_wire::plaintext;
 use highwater_wire::v1;
 use highwater_wire::v1::ask_service_client::AskServiceClient;
 use highwater_wire::v1::cluster_service_client::ClusterServiceClient;
@@ -134,6 +135,7 @@ pub(crate) struct Connections {
     connect_timeout: Duration,
     tls: Option<ClientTlsConfig>,
     authorization: Option<AuthHeader>,
+    has_plain_secret: bool,
     /// The admin socket, if configured. Every connection then goes through it.
     socket: Option<AdminSocket>,
     pub(crate) routes: Arc<Routes>,
@@ -146,6 +148,15 @@ pub(crate) struct Connections {
     this: Weak<Self>,
 }
 
+impl ClientConfig {
+    /// Whether the client has credentials, and connects over TCP without TLS.
+    pub(crate) fn has_plain_secret(&self) -> bool {
+        self.authorization.is_some()
+            && self.tls.is_none()
+            && AdminSocket::from_config(self).is_none()
+    }
+}
+
 impl Connections {
     pub(crate) fn new(config: &ClientConfig, env: Env) -> Arc<Self> {
         let client_id = config.client_id.clone();
@@ -155,6 +166,7 @@ impl Connections {
             connect_timeout,
             tls: config.tls.clone(),
             authorization: config.authorization.clone(),
+            has_plain_secret: config.has_plain_secret(),
             socket: AdminSocket::from_config(config),
             routes: Arc::new(Routes::new(&config.bootstrap, config.on_routing_notice)),
             env,
@@ -308,6 +320,12 @@ impl Connections {
         let socket = self.socket.as_ref().map(AdminSocket::address).transpose()?;
         let forwarded = parse_forwarded(address);
         let entry = socket.as_deref().or(forwarded.map(|(_, entry)| entry));
+        if self.has_plain_secret {
+            // A node may advertise another address than the one that the user gave.
+            plaintext::check_secret(entry.unwrap_or(address)).map_err(|why| {
+                Refusal::local(reason::INVALID_ARGUMENT, Code::InvalidArgument, why)
+            })?;
+        }
         let endpoint = self.endpoint(entry.unwrap_or(address)).map_err(|error| {
             let text = format!("'{address}' is not a valid address: {error}");
             Refusal::local(reason::INVALID_ARGUMENT, Code::InvalidArgument, text)

@@ -156,6 +156,8 @@ pub use group::{
 pub use highwater_wire::batch::{LARGE_BATCH_BYTES_MAX, LARGE_RECORD_BYTES_MAX};
 pub use highwater_wire::deletion::Deletion;
 pub use highwater_wire::isolation::Isolation;
+#[doc(hidden)]
+pub use highwater_wire::plaintext;
 /// Shared with `broker-cli`, which does not depend on `highwater-wire`.
 #[doc(hidden)]
 pub use highwater_wire::{

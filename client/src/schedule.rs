@@ -239,7 +239,7 @@ impl Schedule {
 
     /// Cancels the schedule, like [`Admin::cancel_schedule`].
     pub async fn cancel(&self) -> Result<(), AdminError> {
-        self.admin.cancel_in_topic(self.id(), self.topic()).await.map(drop)
+        self.admin.cancel_schedule_in(self.id(), self.topic()).await.map(drop)
     }
 }
 
@@ -380,7 +380,12 @@ impl Admin {
     /// Returns a schedule, until 5 minutes after it was published or cancelled. It has its event if
     /// that is still stored, and the caller may consume the topic.
     pub async fn get_schedule(&self, id: &str) -> Result<Schedule, AdminError> {
-        let request = v1::GetScheduleRequest { id: id.to_owned() };
+        self.get_schedule_in(id, "").await
+    }
+
+    /// Like [`Self::get_schedule`], for an ID that several topics may have. An empty `topic` means any.
+    pub async fn get_schedule_in(&self, id: &str, topic: &str) -> Result<Schedule, AdminError> {
+        let request = v1::GetScheduleRequest { id: id.to_owned(), topic: topic.to_owned() };
         let v1::GetScheduleResponse { schedule, decoded_value, recurring } =
             self.call(RetryMode::Always, request).await?;
         let schedule = Schedule::new(self, required(schedule, "schedule")?).with_status(recurring);
@@ -394,10 +399,11 @@ impl Admin {
     /// that, or if it is already cancelled. It is never too late for a recurring schedule: the call
     /// waits for an occurrence that is being published.
     pub async fn cancel_schedule(&self, id: &str) -> Result<Schedule, AdminError> {
-        self.cancel_in_topic(id, "").await
+        self.cancel_schedule_in(id, "").await
     }
 
-    async fn cancel_in_topic(&self, id: &str, topic: &str) -> Result<Schedule, AdminError> {
+    /// Like [`Self::cancel_schedule`], for an ID that several topics may have. An empty `topic` means any.
+    pub async fn cancel_schedule_in(&self, id: &str, topic: &str) -> Result<Schedule, AdminError> {
         let (id, topic, request_id) = (id.to_owned(), topic.to_owned(), self.new_request_id());
         let request = v1::ScheduleServiceCancelRequest { id, topic, request_id };
         let response = self.call(RetryMode::Always, request).await?;

@@ -3,6 +3,7 @@
 //! This crate is internal to Highwater, and its API may change in any release. The client and the
 //! CLI depend on it, so it must also compile on systems where the broker does not.
 
+pub mod private;
 mod sync;
 #[cfg(unix)]
 mod unix;

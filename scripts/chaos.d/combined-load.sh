@@ -157,6 +157,7 @@ bootstrap_cluster() {
 start_combined() {
     local node folder=$work/clients
     export HIGHWATER__AUTH__INITIAL=on HIGHWATER__AUTH__PLAIN_SECRETS=accepted HIGHWATER_API_KEY_FILE=$folder/operator.key
+    export HIGHWATER__AUTH__ANONYMOUS=refused
     export HIGHWATER__TOPICS__RETENTION_CHECK_MS=1000 HIGHWATER__KAFKA__FIRST_REBALANCE_MS=500
     export HIGHWATER__TOPICS__DEFAULT_REPLICATION_FACTOR=$replicas HIGHWATER__GROUPS__OFFSETS_PARTITIONS=$partitions
     export HIGHWATER__TRANSACTIONS__PARTITIONS=$partitions HIGHWATER__SCHEDULES__PARTITIONS=$partitions

@@ -122,7 +122,9 @@ REFUSED = {
 class Chart:
     """What one set of values renders to."""
 
-    def __init__(self, chart, values):
+    def __init__(self, chart, values, access=None):
+        access = {"auth.anonymous": "accepted"} if access is None else access
+        values = values | {"config": access | values.get("config", {})}
         self.values = chart.merge_values(values)
         rendered = chart.render(values, name="highwater", namespace="events", is_upgrade=True)
         texts = [text for path, text in rendered.items() if path.endswith(".yaml")]
@@ -466,10 +468,10 @@ def check_versions(source: helm.Chart, folder: Path) -> None:
     assert set(re.findall(r"/highwater:(\S+)", manual)) == {version}, "the manual must build the image that the chart uses"
 
 
-def render_error(source: helm.Chart, values: dict[str, Any]) -> str:
+def render_error(source: helm.Chart, values: dict[str, Any], access: dict[str, str] | None = None) -> str:
     """Why the values do not render; empty if they do."""
     try:
-        Chart(source, values)
+        Chart(source, values, access)
     except helm.HelmError as error:
         return str(error)
     return ""
@@ -480,6 +482,25 @@ def check_nested_config(source: helm.Chart) -> None:
     nested = {"topics": {"auto_create": False}, "auth": {"oidc.audience": "a"}, "web": {"hosts": ["a", "b"]}}
     assert Chart(source, {"config": nested}).objects == Chart(source, {"config": dotted}).objects
     assert "topics.auto_create twice" in render_error(source, {"config": nested | {"topics.auto_create": True}})
+
+
+def check_access(source: helm.Chart) -> None:
+    secured, tls = {"auth.initial": "on"}, {"tls": {"secret": "clients"}}
+    outside = {"external": {"enabled": True, "advertise": "{pod}.example.org:9420"}}
+    assert "choose who may connect" in render_error(source, {}, {})
+    assert not render_error(source, {"tls": {"secret": "clients", "requireClientCertificates": True}}, {})
+    assert "needs TLS" in render_error(source, outside, secured) and not render_error(source, outside | tls, secured)
+    assert "node.data_dir" in render_error(source, {"config": {"node.data_dir": "/data"}})
+
+    internal, others = Chart(source, {}).one("NetworkPolicy", "highwater")["spec"]["ingress"]
+    admitted = [it["podSelector"]["matchLabels"]["app.kubernetes.io/name"] for it in internal["from"]]
+    assert admitted == ["highwater", "highwater-upgrade-check"]
+    assert "from" not in others and not any(it["port"] <= 7421 <= it["endPort"] for it in others["ports"])
+
+    jobs = {"upgradeCheck": {"apiKeySecret": "check"}, "backup": STORE | {"schedule": "@daily", "apiKeySecret": "backup"}}
+    for choice, count in (("refused", 0), ("accepted", 3)):
+        objects = Chart(source, jobs, secured | {"auth.plain_secrets": choice}).objects
+        assert str(objects).count("HIGHWATER_PLAIN_SECRETS") == count, choice
 
 
 def check_shutdown_delay(source: helm.Chart) -> None:
@@ -536,8 +557,8 @@ def check_upgrades(folder: Path, work: Path) -> None:
         assert Chart(source, five).pod == Chart(source, {}).pod
         assert len(Chart(source, running({}, ready=2) | five).all("Job")) == 1, "more pods need no healthy cluster"
         assert len(Chart(source, running({}, ready=2) | five | tls).all("Job")) == 2
-        (members,) = Chart(source, running(five)).one("Job", "highwater-upgrade-check")["spec"]["template"]["spec"]["initContainers"]
-        assert re.findall(r"highwater-(\d)", members["args"][-1]) == ["3", "4"]
+        (members,) = Chart(source, running(five)).one("Job", "highwater-upgrade-check")["spec"]["template"]["spec"]["containers"]
+        assert re.findall(r"highwater-(\d)", members["command"][2]) == ["3", "4"] and "nothing to check" not in members["command"][2]
         for old in (old_image, {"config": {"node.peers": ""}}):
             assert "HIGHWATER__NODE__PEERS" not in Chart(source, old).environment("highwater-0")
 
@@ -632,6 +653,7 @@ def main(folder, first_port, work):
             sys.exit(f"{name} must be refused")
         check_versions(source, Path(folder))
         check_nested_config(source)
+        check_access(source)
         check_shutdown_delay(source)
         check_reused_values(source, Path(folder), Path(work))
         check_upgrades(Path(folder), Path(work))
@@ -639,9 +661,9 @@ def main(folder, first_port, work):
         write_backup_jobs(source, int(first_port), Path(work))
         job = Chart(source, {"upgradeCheck": {"timeout": "10s"}}).one("Job", "highwater-upgrade-check")
         pod = job["spec"]["template"]["spec"]
-        for name, (check,) in {"upgrade-check": pod["containers"], "members-check": pod["initContainers"]}.items():
-            words = [it.replace("highwater.events.svc:7420", f"127.0.0.1:{first_port}") for it in check["command"] + check["args"]]
-            Path(work, name).write_text("".join(f"{on_this_machine(it, 0, int(first_port))}\n" for it in words))
+        (check,) = pod["containers"]
+        words = [it.replace("highwater.events.svc:7420", f"127.0.0.1:{first_port}") for it in check["command"] + check["args"]]
+        Path(work, "upgrade-check").write_text("".join(f"{on_this_machine(it, 0, int(first_port))}\n" for it in words))
 
 
 main(*sys.argv[1:])

@@ -49,13 +49,15 @@ def main(root: Path, out: Path) -> None:
     image = image_environment(root)
     plain, secure = services(root / "docker-compose.yml"), services(root / "docker-compose.secure.yml")
     check_one_service_builds_each_image(plain)
+    out.joinpath("certs.command").write_text("".join(f"{it}\n" for it in secure.pop("certs")["entrypoint"]))
     for name, overrides in secure.items():
         node = plain[name]
         environment, health = image | node["environment"], node["healthcheck"]["test"][1:]
         write(out / f"plain-{name}", environment, node["ports"], health)
         write(out / f"secure-{name}", environment | overrides["environment"], node["ports"], health)
     # As with `docker run -p` and ports that differ from the advertised ones.
-    write(out / "image-node1", image, ["127.0.0.1:17420:7420", "127.0.0.1:17424:7424", "127.0.0.1:18081:8081"], health)
+    ports = ["127.0.0.1:17420:7420", "127.0.0.1:17424:7424", "127.0.0.1:18081:8081"]
+    write(out / "image-node1", image | {"HIGHWATER__AUTH__ANONYMOUS": "accepted"}, ports, health)
 
 
 if __name__ == "__main__":

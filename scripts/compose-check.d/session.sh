@@ -169,14 +169,14 @@ plain() {
 
 secure() {
     local command n
-    # The header's arguments, on an empty directory like the one that Docker mounts.
-    mkdir certs
-    sed -n 's|^#   .* --entrypoint dev-certs node1 /||p' "$ROOT/docker-compose.secure.yml" | xargs dev-certs >/dev/null
+    # The service `certs`, on a directory in place of its volume. It runs at every `up`.
+    for n in 1 2; do sed 's|^/var/lib/highwater|certs|' certs.command | xargs env >/dev/null; done
     start node{1,2,3}
     in_container node1 broker-cli --timeout 90s cluster health --wait >/dev/null
     # The steps in the file's header. A new key takes a moment to reach every node.
     while read -r -u 3 command; do
         case $command in
+        *'compose cp'*) cp "node1$(cut -d' ' -f4 <<<"$command" | cut -d: -f2)" "${command##* }" ;;
         *'compose exec'*) eval "$command" ;;
         broker-cli* | curl*) retry eval "$command" ;;
         esac
@@ -185,9 +185,9 @@ secure() {
     cp ada.key node2
     retry prints node3 in_container node2 broker-cli --server https://node1:7423 --api-key-file /ada.key consume spread
     for n in 1 2 3; do
-        retry prints spread from_neighbour "node$n" --cacert certs/clients-ca.pem --oauth2-bearer "$(cat ada.key)" "https://node$n:7424/v1/topics"
-        prints 401 command curl --silent --output /dev/null --write-out '%{http_code}' --cacert certs/clients-ca.pem "https://localhost:$((7414 + 10 * n))/v1/topics"
-        prints 401 command curl --silent --output /dev/null --write-out '%{http_code}' --cacert certs/clients-ca.pem "https://localhost:$((8071 + 10 * n))/subjects"
+        retry prints spread from_neighbour "node$n" --cacert clients-ca.pem --oauth2-bearer "$(cat ada.key)" "https://node$n:7424/v1/topics"
+        prints 401 command curl --silent --output /dev/null --write-out '%{http_code}' --cacert clients-ca.pem "https://localhost:$((7414 + 10 * n))/v1/topics"
+        prints 401 command curl --silent --output /dev/null --write-out '%{http_code}' --cacert clients-ca.pem "https://localhost:$((8071 + 10 * n))/subjects"
     done
 }
 

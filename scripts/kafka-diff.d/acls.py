@@ -51,7 +51,7 @@ NAMES = {
     CLUSTER: ("kafka-cluster",),
     TRANSACTION: ("*", "*", *TRANSACTIONAL_IDS),
 }
-PREFIXES = ("orders", "orders.", "o", "b", "billing.", "__", "*")
+PREFIXES = ("orders", "orders.", "o", "b", "billing.", "__")
 HOSTS = ("127.0.0.1", "0:0:0:0:0:0:0:1", "192.0.2.1")
 DENIED = {29: "topic denied", 30: "group denied", 31: "cluster denied", 53: "transactional id denied"}
 # Patterns do not cover Highwater's internal topics, on purpose.

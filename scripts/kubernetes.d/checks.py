@@ -88,7 +88,7 @@ class Namespace:
 
     def install(self, values: Object, flags: str = "") -> None:
         (self.folder / "values.json").write_text(json.dumps(values))
-        self.run(f"helm install highwater {CHART} -f values.json {flags}; kubectl rollout status statefulset/highwater --timeout=60s")
+        self.run(f"helm install highwater {CHART} -f values.json --set config.auth.anonymous=accepted {flags}; kubectl rollout status statefulset/highwater --timeout=60s")
 
     def upgrade(self, flags: str, *, succeeds: bool = True) -> str:
         return self.run(f"helm upgrade highwater {CHART} --reuse-values --timeout=90s {flags}", succeeds=succeeds)

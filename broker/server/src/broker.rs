@@ -188,6 +188,7 @@ impl Broker {
             Arc::new(ConnectionLimiter::new(clients_max, Arc::clone(&metrics), clock.clone()));
         let http = tasks.spawn(http::serve(
             http_socket,
+            web::Hosts::new(config.web_hosts()),
             Arc::clone(&limiter),
             Arc::clone(&service_slot),
             Arc::clone(&metrics),
@@ -215,6 +216,7 @@ impl Broker {
         let node_config = config.to_node_config(&addresses);
         log_advertised_addresses(&node_config);
         let extensions = NodeExtensions {
+            needs_authorization: config.needs_authorization(),
             confirmation: config.to_confirmation_policy(),
             balance: config.to_balance_policy(),
             peers: config.node_peers.clone(),

@@ -6,8 +6,10 @@
 mod addresses;
 mod build_info;
 mod credentials;
+mod defaults;
 mod descriptions;
 mod error;
+mod exposure;
 mod groups;
 mod internal_tls;
 mod keys;
@@ -40,6 +42,7 @@ use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
 pub use build_info::BuildInfo;
 pub use error::{ConfigError, Origin};
+pub(crate) use exposure::ANONYMOUS_REMEDIES;
 pub use internal_tls::InternalTlsMode;
 pub(crate) use internal_tls::TlsStage;
 pub use mirrors::{MirrorSource, MirrorsSection, SaslMechanism};
@@ -129,6 +132,8 @@ pub struct AuthSection {
     pub socket: Option<PathBuf>,
     /// Whether passwords and keys are accepted from other machines over plaintext connections.
     pub takes_plain_secrets: bool,
+    /// Whether anonymous clients on other machines are served while authorization is not enforced.
+    pub accepts_anonymous: bool,
     /// The identity provider whose tokens are accepted.
     pub oidc: OidcSection,
 }
@@ -382,12 +387,6 @@ pub struct BoundAddresses {
     pub internal: SocketAddr,
     /// Client listeners, by name.
     pub clients: BTreeMap<String, SocketAddr>,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        keys::defaults()
-    }
 }
 
 impl Config {

@@ -4,9 +4,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
+use axum::extract::Request;
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::IntoResponse;
+use axum::response::Response;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -15,6 +18,7 @@ use crate::metrics::{Metrics, PLAIN_TYPE, ScrapeFigures, plain};
 use crate::net::{ConnectionLimiter, Socket, accept_probes, serve_each, wait_until_set};
 use crate::rpc::{HTTP2_PREFACE, serve_http2};
 use crate::service::Service;
+use crate::web::Hosts;
 use crate::web::{HTTP1, get, serve_http1};
 
 /// How long a new connection may take to reveal its HTTP version.
@@ -46,6 +50,7 @@ struct ProbeState {
 /// Serves the endpoints until `closing` is set or its sender is dropped.
 pub(crate) async fn serve(
     socket: TcpListener,
+    hosts: Hosts,
     limiter: Arc<ConnectionLimiter>,
     service_slot: ServiceSlot,
     metrics: Arc<Metrics>,
@@ -60,9 +65,23 @@ pub(crate) async fn serve(
         .route("/", get(|| async { INDEX }))
         .fallback(|| async { (StatusCode::NOT_FOUND, INDEX) })
         .with_state(ProbeState { service_slot, metrics });
+    // A web page can reach a loopback port under its own name, through DNS rebinding.
+    let is_loopback = socket.local_addr().is_ok_and(|address| address.ip().is_loopback());
+    let router =
+        if is_loopback { router.layer(from_fn_with_state(hosts, check_host)) } else { router };
     let serve =
         |((), socket)| serve_connection(socket, router.clone(), tasks.clone(), closing.clone());
     serve_each(accept_probes(socket, limiter, HTTP1), closing.clone(), serve).await;
+}
+
+async fn check_host(State(hosts): State<Hosts>, request: Request, next: Next) -> Response {
+    let header = request.headers().get(header::HOST).map(|it| it.to_str().unwrap_or_default());
+    let target = request.uri().authority().map(|it| it.as_str());
+    if header.into_iter().chain(target).all(|name| hosts.accepts(name)) {
+        return next.run(request).await;
+    }
+    let why = "unknown host name; to allow it, add it to web.hosts in this node's configuration\n";
+    (StatusCode::MISDIRECTED_REQUEST, why).into_response()
 }
 
 /// Serves one connection, as HTTP/2 if it starts with the preface: proxies may use prior knowledge.

@@ -42,7 +42,13 @@ impl SelfCheck {
 
     async fn watch_service(&self) {
         let board = self.metrics.findings();
+        let mut was_exposed = false;
         loop {
+            let exposure = self.node.exposure();
+            if let Some(why) = exposure.filter(|_| !was_exposed) {
+                tracing::error!("this node is not ready: {why}");
+            }
+            was_exposed = exposure.is_some();
             let rejections = self.service.internals_for_node().groups.problems().into_iter();
             board.set(Kind::JoinsRejected, rejections.map(|it| Kind::JoinsRejected.of_cluster(it)));
             let kind = Kind::IdentityProviderUnreachable;

@@ -9,6 +9,7 @@ use highwater_client::{
     AdminError, Auth, Client, ConnectError, NewTopic, Quota, Right, Start, reason,
 };
 use highwater_proto::PUBLIC_DESCRIPTORS;
+use highwater_proto::v1;
 use prost::Message;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -396,7 +397,7 @@ async fn health_warns_about_a_reachable_cluster_without_authentication() {
 }
 
 /// Returns this host's non-loopback address, if it has one. Sends no packet.
-fn own_address() -> Option<std::net::IpAddr> {
+pub(crate) fn own_address() -> Option<std::net::IpAddr> {
     let socket = std::net::UdpSocket::bind("0.0.0.0:0").ok()?;
     socket.connect("192.0.2.1:9").ok()?;
     socket.local_addr().ok().map(|address| address.ip()).filter(|ip| !ip.is_loopback())
@@ -410,6 +411,7 @@ async fn credentials_over_remote_plaintext_are_rejected_by_default() {
         let broker = TestBroker::start_with(|config| {
             config.listen.client = format!("{address}:0");
             config.auth.takes_plain_secrets = is_accepted;
+            config.auth.accepts_anonymous = true;
         })
         .await;
         let local = format!("unix:{}", broker.dir.path().join("admin.sock").display());
@@ -418,11 +420,17 @@ async fn credentials_over_remote_plaintext_are_rejected_by_default() {
         let key = local.create_key("ada", None).await.unwrap().key;
         local.set_auth(Auth::On).await.unwrap();
         let port = broker.broker.client_addr().port();
-        let builder = Client::builder().servers(format!("{address}:{port}")).api_key(&key);
-        let connected = builder.connect().await;
-        assert_eq!(connected.as_ref().err().map(ConnectError::reason), reason, "{connected:?}");
-        if let Err(error) = connected {
-            assert!(error.to_string().contains("TLS"), "{error}");
-        }
+        // The Rust client would not send the key.
+        let mut client = v1::topic_service_client::TopicServiceClient::connect(format!(
+            "http://{address}:{port}"
+        ))
+        .await
+        .unwrap();
+        let listed = client
+            .list(crate::data_access::with_key(&key, v1::TopicServiceListRequest::default()))
+            .await;
+        let error = listed.err();
+        assert_eq!(error.as_ref().map(crate::harness::reason).as_deref(), reason, "{error:?}");
+        assert!(error.is_none_or(|it| it.message().contains("TLS")));
     }
 }

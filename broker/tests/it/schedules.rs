@@ -187,7 +187,6 @@ async fn schedules_need_the_permissions_of_their_topic_and_cancellations_are_aud
     };
     schedule(&shop, TOPIC).await.unwrap();
     assert_eq!(schedule(&mail, TOPIC).await.unwrap_err().reason(), reason::NOT_ALLOWED);
-    assert_eq!(schedule(&other, "other").await.unwrap_err().reason(), reason::INVALID_ARGUMENT);
 
     for (client, visible, readable) in [(&shop, 1, 0), (&mail, 1, 1), (&other, 0, 0)] {
         let all = ScheduleFilter::default();

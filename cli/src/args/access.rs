@@ -188,7 +188,7 @@ pub(crate) struct ClientArgs {
 /// A permission as arguments: an action, a resource type and, except for the cluster, a name.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RightArgs {
-    /// Action: see, publish, consume or admin.
+    /// Action: see, publish, consume, ask or admin.
     #[arg(value_name = "ACTION")]
     pub(crate) action: String,
     /// Resource type: topic, group, queue, transaction, subject or cluster.

@@ -33,6 +33,12 @@ impl fmt::Display for BalanceMode {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
+    /// Write the certificates and the configuration of a secured cluster.
+    ///
+    /// DIRECTORY gets a folder for each host, to copy to /etc/highwater there, and ca.pem for the
+    /// clients. Keep DIRECTORY safe: it has the keys of the CAs. To add a node or to renew a node's
+    /// certificates, run this again with its host. It connects to no broker.
+    Init(ClusterInit),
     /// Show the cluster's ID, version and size.
     Info,
     /// Check the cluster's health. Exits with 10 if it is unhealthy.
@@ -243,4 +249,19 @@ pub(crate) struct LostEvents {
     /// With --delete, show what it would do, without changing anything.
     #[arg(long, requires = "delete")]
     pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ClusterInit {
+    /// Where to write the files.
+    pub(crate) directory: std::path::PathBuf,
+    /// The name or IP address of each node, by which clients and the other nodes reach it.
+    #[arg(required = true, value_name = "HOST")]
+    pub(crate) hosts: Vec<String>,
+    /// A further name by which clients reach the nodes, such as a load balancer's; may be repeated.
+    #[arg(long = "name", value_name = "HOST")]
+    pub(crate) names: Vec<String>,
+    /// How long the nodes' certificates are valid, in days.
+    #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3_650))]
+    pub(crate) days: u32,
 }

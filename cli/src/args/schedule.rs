@@ -37,20 +37,23 @@ pub(crate) enum Schedule {
     Describe {
         /// Schedule ID, as printed by 'produce' and 'schedule list'.
         id: String,
+        /// The schedule's topic, if several have this ID.
+        #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+        topic: Option<String>,
     },
     /// Cancel a schedule, so that its event is never published.
     ///
     /// Fails if the event is due within 500 ms or has been published. For a recurring schedule, waits
     /// for such an occurrence instead, and cancels all later ones.
     ///
-    /// With --topic, --prefix or --created-by, counts the schedules that match all of them, asks for
-    /// confirmation, and cancels those.
-    #[command(group(ArgGroup::new("selection").multiple(true).conflicts_with("id")))]
+    /// Without an ID, counts the schedules that match all of --topic, --prefix and --created-by, asks
+    /// for confirmation, and cancels those.
+    #[command(group(ArgGroup::new("selection").multiple(true)))]
     Cancel {
         /// Schedule ID, as printed by 'produce' and 'schedule list'.
-        #[arg(required_unless_present = "selection")]
+        #[arg(required_unless_present = "selection", conflicts_with_all = ["prefix", "created_by"])]
         id: Option<String>,
-        /// Cancel this topic's schedules.
+        /// Cancel this topic's schedules, or only the one with the ID.
         #[arg(long, group = "selection", value_parser = NonEmptyStringValueParser::new())]
         topic: Option<String>,
         /// Cancel the schedules whose IDs begin with this text.

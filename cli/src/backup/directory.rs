@@ -8,12 +8,14 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use highwater_platform::private;
 use serde::Serialize;
 
 use super::manifest::{self, DecodeError, FORMAT, INDEX, Index, RUNS, Run, RunFile, TOPICS};
 use super::staging::Staging;
 use super::{Access, Checked, Damage, ReadError, entries, no_backup, sync_directory, with_path};
 use crate::failure::Failure;
+use crate::output::notice;
 
 /// An open, locked backup directory.
 pub(super) struct BackupDir {
@@ -119,8 +121,15 @@ impl BackupDir {
             // manifests were lost.
             self.write_index(Run::default(), 0)?;
         }
+        let is_own = |name: &str| [INDEX, RUNS, TOPICS].contains(&name);
+        if let Err(error) = private::close_directory(&self.path, is_own) {
+            notice(&format!(
+                "warning: cannot close {} to other users: {error}",
+                self.path.display()
+            ));
+        }
         let topics = self.path.join(TOPICS);
-        fs::create_dir_all(&topics).map_err(with_path(&topics))?;
+        private::create_dir_all(&topics).map_err(with_path(&topics))?;
         Ok(self.last_run().saturating_add(1))
     }
 
@@ -136,7 +145,7 @@ impl BackupDir {
     /// replaced. This upgrades a format 1 backup, and repairs a damaged manifest.
     fn preserve_indexed_run(&self) -> Result<(), Failure> {
         let runs = self.path.join(RUNS);
-        fs::create_dir_all(&runs).map_err(with_path(&runs))?;
+        private::create_dir_all(&runs).map_err(with_path(&runs))?;
         sync_directory(&self.path)?;
         match self.indexed_run() {
             Some(run) if self.read_manifest(run.number)?.is_err() => self.write_manifest(run),
@@ -244,7 +253,7 @@ fn create_durably(path: &Path) -> Result<(), Failure> {
         }
         missing += 1;
     }
-    fs::create_dir_all(&path).map_err(with_path(&path))?;
+    private::create_dir_all(&path).map_err(with_path(&path))?;
     path.ancestors().skip(1).take(missing).try_for_each(sync_directory)
 }
 
@@ -258,7 +267,8 @@ fn read_json<T>(path: &Path, decode: impl FnOnce(&[u8]) -> Result<T, DecodeError
 fn write_atomically(path: &Path, manifest: &impl Serialize) -> Result<(), Failure> {
     let temporary = path.with_extension("json.new");
     let write = || {
-        let mut file = File::create(&temporary)?;
+        let mut file =
+            private::file_options().write(true).create(true).truncate(true).open(&temporary)?;
         file.write_all(&manifest::encode(manifest)?)?;
         highwater_platform::sync_all(&file)
     };

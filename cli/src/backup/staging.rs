@@ -12,6 +12,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use highwater_client::StoredBatch;
+use highwater_platform::private;
 
 use super::data::Digest;
 use super::location::{Files, Location};
@@ -83,7 +84,7 @@ impl Staging {
             }
             let destination = backup_dir.join(destination);
             if let Some(directory) = destination.parent() {
-                fs::create_dir_all(directory).map_err(with_path(directory))?;
+                private::create_dir_all(directory).map_err(with_path(directory))?;
                 directories.insert(directory.to_owned());
             }
             fs::rename(&staged, &destination).map_err(with_path(&destination))?;
@@ -161,7 +162,12 @@ impl<'a> Writer<'a> {
         };
         let number = files_created.replace(files_created.get() + 1);
         let path = backup_dir.join(STAGING).join(number.to_string());
-        let file = File::create_new(&path).map_err(with_path(&path))?;
+        let file = private::file_options()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .open(&path)
+            .map_err(with_path(&path))?;
         let writer = BufWriter::with_capacity(BUFFER_BYTES, file);
         Ok(OpenFile::Staged { backup_dir, path, writer })
     }

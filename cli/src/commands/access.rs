@@ -156,6 +156,12 @@ async fn run_key(session: &Session, admin: &client::Admin, subcommand: Key) -> R
         Key::Add { name, expires } => {
             let new =
                 session.with_timeout("creating a key", admin.create_key(&name, expires)).await?;
+            // The shell has created the file of `>ada.key` under its umask.
+            if let Err(error) = highwater_platform::private::close_standard_output() {
+                output::notice(&format!(
+                    "warning: cannot close the key's file to other users: {error}"
+                ));
+            }
             let view = CreatedKeyView { id: new.id, key: new.key };
             output::show(session.format(), &view, |view| format!("{}\n", view.key))
         }

@@ -40,9 +40,11 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
             };
             output::show(session.format(), &listed, |listed| list_table(listed))
         }
-        Schedule::Describe { id } => {
-            let found =
-                session.with_timeout("reading the schedule", admin.get_schedule(&id)).await?;
+        Schedule::Describe { id, topic } => {
+            let topic = topic.unwrap_or_default();
+            let found = session
+                .with_timeout("reading the schedule", admin.get_schedule_in(&id, &topic))
+                .await?;
             let (record, format) = (found.record(), session.format());
             if record.is_none() && ScheduleState::LISTED.contains(&found.state()) {
                 notice(&format!(
@@ -100,9 +102,11 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
             }
             outcome
         }
-        Schedule::Cancel { id: Some(id), dry_run: true, .. } => {
-            let found =
-                session.with_timeout("reading the schedule", admin.get_schedule(&id)).await?;
+        Schedule::Cancel { id: Some(id), topic, dry_run: true, .. } => {
+            let topic = topic.unwrap_or_default();
+            let found = session
+                .with_timeout("reading the schedule", admin.get_schedule_in(&id, &topic))
+                .await?;
             let ended = |reason, state| {
                 Failure::from_reason(reason, format!("schedule '{id}' was already {state}"))
             };
@@ -112,14 +116,14 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
                 _ => show_selection(session, &[found]),
             }
         }
-        Schedule::Cancel { id: Some(id), .. } => {
-            let cancelled = admin.cancel_schedule(&id);
+        Schedule::Cancel { id: Some(id), topic, .. } => {
+            let cancelled = admin.cancel_schedule_in(&id, topic.as_deref().unwrap_or_default());
             let cancelled = session.with_timeout("cancelling the schedule", cancelled).await?;
             match session.format() {
                 Format::Table => notice(&format!("cancelled schedule '{id}'")),
                 format => output::data(format, &cancelled.view())?,
             }
-            warn_of_further_events(session, &admin, &id).await;
+            warn_of_further_events(session, &admin, &id, cancelled.topic()).await;
             Ok(())
         }
     }
@@ -162,11 +166,12 @@ async fn check_empty_selection(
 }
 
 /// Warns if `produce --id` has scheduled more events than the cancelled one, as `ID~2` and so on.
-async fn warn_of_further_events(session: &Session, admin: &Admin, id: &str) {
+async fn warn_of_further_events(session: &Session, admin: &Admin, id: &str, topic: &str) {
     let prefix = format!("{id}~");
     // The cancellation has succeeded, so a failed check must not fail the command.
     let second = format!("{prefix}2");
-    let second = session.with_timeout("reading a schedule", admin.get_schedule(&second)).await;
+    let second =
+        session.with_timeout("reading a schedule", admin.get_schedule_in(&second, topic)).await;
     let remedy = format!("cancel them with --prefix={}", quote(&prefix));
     match second {
         Ok(second) if ScheduleState::LISTED.contains(&second.state()) => notice(&format!(
@@ -202,7 +207,8 @@ async fn list(
     while let Some(filter) = next.filter(|_| listed.len() < count) {
         let page = session.with_timeout("listing schedules", admin.list_schedules(filter)).await?;
         listed.extend(page.schedules.into_iter().filter(|it| {
-            it.view().recurring.is_none() || recurring_ids.insert(it.id().to_owned())
+            it.view().recurring.is_none()
+                || recurring_ids.insert((it.id().to_owned(), it.topic().to_owned()))
         }));
         next = page.next;
     }
@@ -210,17 +216,19 @@ async fn list(
     Ok(listed)
 }
 
-/// Returns all matches that recur, by ID.
+/// Returns all matches that recur, by ID and topic.
 pub(super) async fn list_recurring(
     session: &Session,
     admin: &Admin,
     filter: ScheduleFilter,
-) -> Result<BTreeMap<String, highwater_client::Schedule>, Failure> {
+) -> Result<BTreeMap<(String, String), highwater_client::Schedule>, Failure> {
     let (mut listed, mut next) =
         (BTreeMap::new(), Some(filter.recurring().page_size(PAGE_SCHEDULES)));
     while let Some(filter) = next {
         let page = session.with_timeout("listing schedules", admin.list_schedules(filter)).await?;
-        listed.extend(page.schedules.into_iter().map(|it| (it.id().to_owned(), it)));
+        listed.extend(
+            page.schedules.into_iter().map(|it| ((it.id().to_owned(), it.topic().to_owned()), it)),
+        );
         next = page.next;
     }
     Ok(listed)

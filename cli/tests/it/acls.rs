@@ -17,6 +17,7 @@ const USERS: [&str; 5] = ["shop", "reports", "007", "null", "ünï"];
 /// Principals that are valid in rules but not as user names.
 const PRINCIPALS: [&str; 6] =
     ["*", "CN=app,OU=x", "system:serviceaccount:a:b", "User:twice", "a b", "anonymous"];
+const TOPIC_NAMES: [&str; 5] = ["orders", "orders.", "*", "-1", "__audit"];
 const NAMES: [&str; 14] = [
     "orders",
     "orders.",
@@ -39,7 +40,7 @@ const PERMISSIONS: [&str; 14] = [
     "see group g*",
     "see cluster",
     "publish topic orders.*",
-    "publish topic **",
+    "ask group orders",
     "consume topic *",
     "consume topic orders",
     "consume group orders",
@@ -84,14 +85,17 @@ fn random_acl(random: &mut SmallRng) -> Acl {
     let resource_type = *AclResourceType::VALUES.choose(random).unwrap();
     let name = match resource_type {
         AclResourceType::Cluster => Acl::CLUSTER_NAME,
+        AclResourceType::Topic | AclResourceType::Queue => TOPIC_NAMES.choose(random).unwrap(),
         _ => NAMES.choose(random).unwrap(),
     };
-    let principal_type = if random.random_bool(0.9) { "User" } else { "Group" };
+    let is_group = user != "*" && random.random_bool(0.1);
+    let principal_type = if is_group { "Group" } else { "User" };
     let mut acl = Acl::allow(format!("{principal_type}:{user}"), operation, resource_type, name);
-    acl.is_deny = random.random_bool(0.4);
+    acl.is_deny = !is_group && random.random_bool(0.4);
     // `ada` must stay an administrator.
     acl.is_deny &= (user, resource_type) != ("*", AclResourceType::Cluster);
-    acl.prefixed(random.random_bool(0.3)).host(*HOSTS.choose(random).unwrap())
+    let is_all_topics = (resource_type, name) == (AclResourceType::Topic, "*");
+    acl.prefixed(!is_all_topics && random.random_bool(0.3)).host(*HOSTS.choose(random).unwrap())
 }
 
 async fn fill(admin: &Admin, random: &mut SmallRng) {
@@ -307,18 +311,20 @@ fn client_quotas_are_set_listed_applied_and_removed() {
 }
 
 #[test]
-fn rules_that_cannot_match_are_stored_with_a_warning() {
+fn rules_that_cannot_match_are_rejected_except_early_allow_rules_for_groups() {
     let cluster = Cluster::start();
     let path = file(&cluster, "users: {'Group:c': {may: [see cluster]}}\n");
-    for (command, expected) in [
-        ("user may Group:a see cluster", "groups_claim is not set"),
-        ("acl add --principal Group:b --deny read --topic t", "groups_claim is not set"),
-        ("acl add --principal group:b --deny read --topic t", "must start with"),
-        ("acl add --principal Group:* --deny read --topic t", "no wildcard"),
-        (&format!("apply {path}"), "Group:c match no client"),
+    for (command, code, expected) in [
+        ("user may Group:a see cluster", 0, "groups_claim is not set"),
+        (&format!("apply {path}"), 0, "Group:c match no client"),
+        ("acl add --principal Group:b --deny read --topic t", 2, "groups_claim is not set"),
+        ("acl add --principal group:b --deny read --topic t", 2, "must start with"),
+        ("acl add --principal Group:* --allow read --topic t", 2, "no wildcard"),
+        ("acl add --principal b --deny read --topic a,b", 2, "can match nothing"),
     ] {
         let output = cluster.cli(&split_args(command));
-        assert!(output.status.success() && stderr(&output).contains(expected), "{output:?}");
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(stderr(&output).contains(expected), "{output:?}");
     }
     assert!(run_ok(&cluster, &["auth", "explain", "Group:a", "see", "cluster"]).starts_with("no"));
 }

@@ -161,13 +161,14 @@ fn schedules_of_a_topic_or_prefix_are_counted_and_then_cancelled() {
 
     let unconfirmed = stderr(&cancel(&["--topic", "orders"]));
     assert!(unconfirmed.contains("cancels 3 schedules for topic 'orders'"), "{unconfirmed}");
-    for invalid in [&["-y"][..], &["-y", "--prefix", ""], &["-y", "trial", "--topic", "mail"]] {
+    for invalid in [&["-y"][..], &["-y", "--prefix", ""], &["-y", "trial", "--prefix", "tri"]] {
         assert_eq!(cancel(invalid).status.code(), Some(2), "{invalid:?}");
     }
     let none = stderr(&cancel(&["-y", "--prefix", "tri", "--topic", "mail"]));
     assert_eq!(none, "cancelled 0 schedules\n");
     assert_eq!(cancel(&["-y", "--prefix", "tri*"]).status.code(), Some(2));
     assert_eq!(cancel(&["-y", "--topic", "ordres"]).status.code(), Some(3));
+    assert_eq!(cancel(&["trial", "--topic", "mail"]).status.code(), Some(3));
     let misspelt = cancel(&["-y", "--topic", "ordres", "--created-by", "shop"]);
     assert!(misspelt.status.success() && stderr(&misspelt).contains("'ordres'"), "{misspelt:?}");
     assert!(stderr(&cancel(&["trial"])).contains("are still scheduled"));

@@ -154,7 +154,9 @@ def test_conditions_with_several_partitions(client):
 def test_schedules(client, name):
     at = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
     assert client.schedule(name, "cancelled", at=at, id=name) == hw.Schedule(name, at)
-    client.cancel_schedule(name)
+    with pytest.raises(hw.NotFoundError):
+        client.cancel_schedule(name, topic=f"{name}-other")
+    client.cancel_schedule(name, topic=name)
     with pytest.raises(hw.NotFoundError):
         client.cancel_schedule(name)
     delayed = client.schedule(name, Order("ann"), delay=0.2)

@@ -169,3 +169,14 @@ def test_invalid_options(client, call, message):
     client.close()
     with pytest.raises((TypeError, ValueError), match=message):
         call(client)
+
+
+@pytest.mark.parametrize("remote", ["broker.invalid", "127.0.0.1,192.0.2.1", "localhost.invalid"])
+def test_key_leaves_the_machine_only_over_tls(monkeypatch, remote):
+    with pytest.raises(ValueError, match="without TLS"):
+        hw.Client(remote, api_key="key")
+    for servers in ("localhost", "127.8.0.1", "[::1]:7420", "https://broker.invalid"):
+        hw.Client(servers, api_key="key").close()
+    hw.Client(remote).close()
+    monkeypatch.setenv("HIGHWATER_PLAIN_SECRETS", "accepted")
+    hw.Client(remote, api_key="key").close()

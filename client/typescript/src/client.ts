@@ -105,13 +105,17 @@ export class Client {
     });
   }
 
-  /** Cancels a schedule of either kind, or fails with the reason `TOO_LATE` or `UNKNOWN_SCHEDULE`. */
-  async cancelSchedule(id: string): Promise<void> {
+  /**
+   * Cancels a schedule of either kind, or fails with the reason `TOO_LATE` or `UNKNOWN_SCHEDULE`.
+   * Give the `topic` if several topics have a schedule with this ID.
+   */
+  async cancelSchedule(id: string, { topic }: { topic?: string } = {}): Promise<void> {
     checkText("id", id);
+    if (topic !== undefined) checkText("topic", topic);
     await this.#write(() =>
       this.cluster.call(
         "ScheduleService/Cancel",
-        { id, requestId: newRequestId() },
+        { id, topic: topic ?? "", requestId: newRequestId() },
         { isWrite: true },
       ),
     );

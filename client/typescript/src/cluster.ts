@@ -142,7 +142,8 @@ export class Cluster {
     this.#discovery = { clusterId: response.broker?.clusterId, topic };
     // The only node is already known, and behind a port mapping its advertised address is wrong.
     const discovered = response.nodes.length > 1 ? response.nodes.map((node) => node.address) : [];
-    const current = new Set([...this.config.seeds, ...discovered.filter(Boolean)]);
+    const usable = discovered.filter((address) => address && this.config.mayConnect(address));
+    const current = new Set([...this.config.seeds, ...usable]);
     this.#addresses = [
       ...new Set([...this.#addresses.filter((address) => current.has(address)), ...current]),
     ];

@@ -1,5 +1,6 @@
 // The client's options, and their defaults from the environment.
 import { readFileSync } from "node:fs";
+import { BlockList, isIPv6 } from "node:net";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { checkInteger, checkKeys, checkText, messageOf, TIMER_MS_MAX } from "./checks.ts";
 import { invalid } from "./errors.ts";
@@ -7,6 +8,10 @@ import { invalid } from "./errors.ts";
 const DEFAULT_PORT = 7420;
 /** How often a key file is read again, because identity providers renew tokens in place. */
 const KEY_FILE_AGE_MS_MAX = 1000;
+
+const LOOPBACK = new BlockList();
+LOOPBACK.addSubnet("127.0.0.0", 8);
+LOOPBACK.addAddress("::1", "ipv6");
 
 export interface ClientOptions {
   /** `host:port` addresses, with `https://` for TLS. Default: `HIGHWATER_SERVERS`, or `127.0.0.1:7420`. */
@@ -41,6 +46,8 @@ export interface Config {
   clientId: string;
   timeoutMs: number;
   authorization(): string | undefined;
+  /** False if the key would leave this machine unencrypted. */
+  mayConnect(address: string): boolean;
 }
 
 export function resolveConfig(options: ClientOptions): Config {
@@ -62,13 +69,23 @@ export function resolveConfig(options: ClientOptions): Config {
   const { scheme, seeds } = parseServers(
     String(options.servers ?? variable(options, "SERVERS") ?? "127.0.0.1"),
   );
-  return {
-    seeds,
-    clientId,
-    timeoutMs,
-    tls: loadTls(scheme, options),
-    authorization: loadCredentials(options),
-  };
+  const tls = loadTls(scheme, options);
+  const authorization = loadCredentials(options);
+  const isPlainSecret =
+    !tls && authorization() !== undefined && variable(options, "PLAIN_SECRETS") !== "accepted";
+  const mayConnect = (address: string) => !isPlainSecret || isLoopback(address);
+  const refused = seeds.find((seed) => !mayConnect(seed));
+  if (refused) {
+    throw invalid(
+      `credentials are not sent to ${refused} without TLS: use https://, or set HIGHWATER_PLAIN_SECRETS=accepted if the network encrypts the traffic`,
+    );
+  }
+  return { seeds, clientId, timeoutMs, tls, authorization, mayConnect };
+}
+
+function isLoopback(address: string): boolean {
+  const host = address.slice(0, address.lastIndexOf(":")).replace(/^\[|\]$/g, "");
+  return host.toLowerCase() === "localhost" || LOOPBACK.check(host, isIPv6(host) ? "ipv6" : "ipv4");
 }
 
 /** Strips whitespace, and the quotes that `docker --env-file` keeps. */

@@ -224,7 +224,8 @@ describe("client", { concurrency: 4 }, () => {
       id: "never",
       at,
     });
-    await client.cancelSchedule("never");
+    await assert.rejects(client.cancelSchedule("never", { topic: "values" }), NotFoundError);
+    await client.cancelSchedule("never", { topic: "later" });
     const schedule = await client.schedule("later", { value: "due" }, { delayMs: 300.5 });
     const [due] = await readFirst(client, "later", 1);
     assert(due && due.timestamp >= schedule.at);

@@ -140,3 +140,14 @@ test("tls_and_api_key", async (t) => {
   const identity = { HIGHWATER_CA_FILE: cert, HIGHWATER_CERT_FILE: cert, HIGHWATER_KEY_FILE: key };
   await new Client({ servers: mutual.servers, env: identity }).declareTopic("orders");
 });
+
+test("a key leaves the machine only over TLS", () => {
+  const create = (servers: string, env = {}) => new Client({ servers, apiKey: "key", env });
+  for (const remote of ["broker.invalid", "127.0.0.1,192.0.2.1", "localhost.invalid"]) {
+    assert.throws(() => create(remote), /without TLS/);
+    create(remote, { HIGHWATER_PLAIN_SECRETS: "accepted" });
+  }
+  for (const servers of ["localhost", "127.8.0.1", "[::1]:7420", "https://broker.invalid"]) {
+    create(servers);
+  }
+});

@@ -54,9 +54,10 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("client/derive", &[]),
     // For users' tests: the only crate that depends on both the broker and the client.
     ("client/testing", &["broker", "client", "storage"]),
-    ("cli", &["client", "filter", "platform", "remote", "schemas", "transport"]),
+    ("cli/certificates", &[]),
+    ("cli", &["certificates", "client", "filter", "platform", "remote", "schemas", "transport"]),
     ("conventions", &[]),
-    ("examples", &["client"]),
+    ("examples", &["certificates", "client"]),
     ("examples/shop", &["client"]),
     // The micro-benchmarks measure the codec and the log themselves.
     ("bench", &["client", "platform", "storage"]),

@@ -55,7 +55,11 @@ const UNCHECKED: &[(&str, &[&str])] = &[
         &[
             "authorizer.check_access_is_current",
             "authorizer.check_authenticated",
-            "authorizer.must_authenticate",
+            "authentication.admit",
+            "authentication.must_authenticate",
+            "access.check_new_rule",
+            "cluster.check_plain_internal_call",
+            "cluster.closed_to_plain_calls",
             "authorizer.access_revoked",
             "authorizer.access_revoked_at",
             "quotas.take_connection_slot",

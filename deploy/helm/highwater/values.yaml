@@ -22,6 +22,10 @@ storage:
 
 # Any broker configuration key, dotted (`topics.auto_create: true`) or nested. It overrides a key
 # that the chart sets, as `listen.client: "[::]:7420"` does for IPv6; keep the port.
+#
+# The chart needs one of these, unless it requires client certificates:
+#   auth.initial: "on"          a new cluster enforces authorization, and an existing one has it on already
+#   auth.anonymous: accepted    everyone who can connect has full access
 config: {}
 
 # The rack or zone of all pods. Empty: the zone of each pod's host, which Kubernetes 1.35 and later
@@ -69,11 +73,17 @@ internalTls:
   # A running release needs three upgrades to turn this on: with accept, prefer and require.
   mode: require
 
+# Admits only the nodes and the upgrade checks to the internal port, 7421. The other ports stay open.
+# Turn it off if your own policies restrict those: a connection passes if any policy allows it.
+networkPolicy:
+  enabled: true
+
 # Access from outside Kubernetes: one Service and one advertised address per pod. {pod} is replaced
 # with the pod's name.
 external:
   enabled: false
-  # LoadBalancer, or ClusterIP if you run your own proxy.
+  # LoadBalancer, or ClusterIP if you run your own proxy. A LoadBalancer needs TLS with authorization
+  # or client certificates, unless `config` has `auth.anonymous: accepted`.
   type: LoadBalancer
   annotations: {}          # {external-dns.alpha.kubernetes.io/hostname: "{pod}.events.example.org"}
   advertise: ""            # "{pod}.events.example.org:9420"

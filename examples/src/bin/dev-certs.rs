@@ -6,15 +6,11 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::Parser;
+use highwater_certificates::{Authority, Holder, Validity};
 use highwater_examples::env;
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose, SanType,
-};
 
 /// Generates development TLS certificates for inter-node traffic, the client listeners and one
 /// client.
@@ -32,58 +28,9 @@ struct Cli {
     /// The validity period, in days.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
-    /// Make the keys world-readable, for containers that mount the directory and run as another
-    /// user.
+    /// Do nothing if the directory has certificates already.
     #[arg(long)]
-    for_containers: bool,
-}
-
-/// A CA that writes the certificates it issues to a directory.
-struct CertificateAuthority {
-    issuer: CertifiedIssuer<'static, KeyPair>,
-    folder: PathBuf,
-    validity: Duration,
-    key_mode: u32,
-}
-
-impl CertificateAuthority {
-    /// Creates a CA and writes its certificate to `NAME.pem`. Its key is not saved, so it cannot
-    /// sign anything later.
-    fn new(folder: &Path, name: &str, validity: Duration, key_mode: u32) -> anyhow::Result<Self> {
-        let mut params = params(name, validity)?;
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
-        write(&folder.join(format!("{name}.pem")), &issuer.pem(), 0o644)?;
-        Ok(Self { issuer, folder: folder.to_owned(), validity, key_mode })
-    }
-
-    /// Issues a certificate and writes `NAME.pem` and `NAME.key`.
-    fn issue(
-        &self,
-        name: &str,
-        names: Vec<SanType>,
-        usages: Vec<ExtendedKeyUsagePurpose>,
-    ) -> anyhow::Result<()> {
-        let mut params = params(name, self.validity)?;
-        params.subject_alt_names = names;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = usages;
-        let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, &self.issuer)?;
-        write(&self.folder.join(format!("{name}.pem")), &certificate.pem(), 0o644)?;
-        write(&self.folder.join(format!("{name}.key")), &key.serialize_pem(), self.key_mode)
-    }
-}
-
-fn params(name: &str, validity: Duration) -> anyhow::Result<CertificateParams> {
-    let mut params = CertificateParams::new(Vec::new())?;
-    params.distinguished_name.push(DnType::CommonName, format!("highwater dev {name}"));
-    let now = env::wall_clock();
-    // Clocks of other machines may be behind.
-    params.not_before = (now - Duration::from_secs(3_600)).into();
-    params.not_after = (now + validity).into();
-    Ok(params)
+    if_missing: bool,
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
@@ -94,8 +41,11 @@ fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
 }
 
 fn main() -> anyhow::Result<()> {
-    let Cli { folder, nodes, hosts, days, for_containers } = Cli::parse();
-    let key_mode = if for_containers { 0o644 } else { 0o600 };
+    let Cli { folder, nodes, hosts, days, if_missing } = Cli::parse();
+    // The last file that a complete run writes.
+    if if_missing && folder.join("client.key").try_exists()? {
+        return Ok(());
+    }
     anyhow::ensure!(!folder.to_string_lossy().contains("://"), "expected a directory, not a URL");
     let entries = fs::create_dir_all(&folder).and_then(|()| fs::read_dir(&folder));
     let mut entries =
@@ -107,19 +57,23 @@ fn main() -> anyhow::Result<()> {
             folder.display()
         );
     }
-    let validity = Duration::from_secs(86_400) * days;
-    let both = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let nodes_ca = CertificateAuthority::new(&folder, "nodes-ca", validity, key_mode)?;
-    for id in 1..=nodes {
-        let uri = SanType::URI(format!("highwater://node/{id}").as_str().try_into()?);
-        nodes_ca.issue(&format!("node-{id}"), vec![uri], both.clone())?;
-    }
-    let clients_ca = CertificateAuthority::new(&folder, "clients-ca", validity, key_mode)?;
-    let local = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-    let hosts: Vec<String> = local.into_iter().chain(hosts).collect();
-    let names = CertificateParams::new(hosts)?.subject_alt_names;
-    clients_ca.issue("broker", names, vec![ExtendedKeyUsagePurpose::ServerAuth])?;
-    clients_ca.issue("client", Vec::new(), vec![ExtendedKeyUsagePurpose::ClientAuth])?;
+    let validity = Validity { from: env::wall_clock(), days };
+    // A CA's key is not saved, so it cannot sign anything later.
+    let authority = |name: &str| {
+        let identity = Authority::generate(name, validity)?;
+        write(&folder.join(format!("{name}.pem")), &identity.certificate, 0o644)?;
+        anyhow::Ok(Authority::open(name, &identity.key)?)
+    };
+    let issue = |authority: &Authority, name: &str, holder: Holder<'_>| {
+        let identity = authority.issue(name, holder, validity)?;
+        write(&folder.join(format!("{name}.pem")), &identity.certificate, 0o644)?;
+        write(&folder.join(format!("{name}.key")), &identity.key, 0o600)
+    };
+    let (nodes_ca, clients_ca) = (authority("nodes-ca")?, authority("clients-ca")?);
+    (1..=nodes).try_for_each(|id| issue(&nodes_ca, &format!("node-{id}"), Holder::Node(id)))?;
+    issue(&clients_ca, "broker", Holder::Server(&hosts))?;
+    issue(&clients_ca, "client", Holder::Client)?;
+
     println!(
         "{}: good for {days} days\n  \
          among nodes   nodes-ca.pem, node-1.pem and node-1.key to node-{nodes}.key\n  \

@@ -423,7 +423,7 @@ fn replicas() -> Vec<Sample> {
     vec![
         sample("checkpoint", checkpoint),
         sample("snapshot", snapshot),
-        sample("advance_log_start", AdvanceLogStart { log_start_offset: 100 }),
+        sample("advance_log_start", AdvanceLogStart { log_start_offset: 100, is_trim: false }),
         sample("members_change", change),
     ]
 }

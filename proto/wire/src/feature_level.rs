@@ -138,3 +138,7 @@ pub const DEFAULT_REPLICAS: u32 = 10;
 pub const SAFE_QUEUES: u32 = 10;
 /// All nodes accept cursors with a time of issue.
 pub const CURSOR_TIMES: u32 = 10;
+/// Replicas can tell a trim from retention, and erase its records within their segment.
+pub const ERASING_TRIMS: u32 = 10;
+/// Schedules of different topics may have the same ID.
+pub const SCHEDULE_IDS_BY_TOPIC: u32 = 10;

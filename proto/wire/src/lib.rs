@@ -42,6 +42,8 @@ pub mod partitioner;
 pub mod pem;
 pub mod permission;
 #[doc(hidden)]
+pub mod plaintext;
+#[doc(hidden)]
 pub mod position;
 pub mod pubsub;
 #[doc(hidden)]

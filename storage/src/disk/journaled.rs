@@ -35,7 +35,7 @@ use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::{Disk, DiskFile, DiskSpace};
@@ -72,6 +72,10 @@ struct Shared {
     write_behind: WriteBehind,
     load: Load,
     failure: Arc<Failure>,
+    /// Whether a file has been removed, whose appends the journal may still contain.
+    has_removed: AtomicBool,
+    /// The generation up to which the next [`JournaledDisk::erase_removed`] erases, or 0.
+    erasure_due: AtomicU64,
 }
 
 impl JournaledDisk {
@@ -129,7 +133,14 @@ impl JournaledDisk {
         // A buffered write must not find the disk full.
         let can_preallocate = matches!(inner.free_bytes_if_unreservable(root), Ok(None));
         let write_behind = WriteBehind::new(can_preallocate);
-        let shared = Shared { journal, write_behind, load: Load::default(), failure };
+        let shared = Shared {
+            journal,
+            write_behind,
+            load: Load::default(),
+            failure,
+            has_removed: AtomicBool::new(false),
+            erasure_due: AtomicU64::new(0),
+        };
         Ok(Self { inner, root: root.to_path_buf(), shared: Arc::new(shared) })
     }
 
@@ -153,17 +164,33 @@ impl JournaledDisk {
             // Under little load, the next checkpoint may be hours away.
             self.stop_buffering(&write_behind.next_sweep())?;
         }
-        journal.checkpoint_if_full(&|files| {
-            let mut done = 0;
-            for step in files.chunks(CHECKPOINT_STEP_FILES) {
-                self.stop_buffering(step)?;
-                step.iter().for_each(|it| it.file.start_sync(0, 0));
-                done += step.len();
-                journal.update_witness();
-                journal.pause_checkpoint(done, files.len(), CHECKPOINT_PAUSE.min(timeout));
-            }
-            self.sync_flushed(files)
-        })
+        journal.checkpoint_if_full(&|files| self.checkpoint_paced(files, timeout))
+    }
+
+    /// Overwrites the journal's copies of the files that were removed before the previous call.
+    /// Call it at intervals, on the thread of [`Self::checkpoint_full_half`], and treat errors alike.
+    /// The delay lets a busy journal overwrite them by itself.
+    pub fn erase_removed(&self) -> io::Result<()> {
+        let Shared { journal, has_removed, erasure_due, .. } = &*self.shared;
+        let due = erasure_due.load(Ordering::Relaxed);
+        let is_erased = due == 0
+            || journal.erase(due, &|files| self.checkpoint_paced(files, CHECKPOINT_PAUSE))?;
+        let is_due = has_removed.swap(false, Ordering::AcqRel) || !is_erased;
+        erasure_due.store(if is_due { journal.live_generation() } else { 0 }, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn checkpoint_paced(&self, files: &[Arc<TrackedFile>], pause_max: Duration) -> io::Result<()> {
+        let journal = &self.shared.journal;
+        let mut done = 0;
+        for step in files.chunks(CHECKPOINT_STEP_FILES) {
+            self.stop_buffering(step)?;
+            step.iter().for_each(|it| it.file.start_sync(0, 0));
+            done += step.len();
+            journal.update_witness();
+            journal.pause_checkpoint(done, files.len(), CHECKPOINT_PAUSE.min(pause_max));
+        }
+        self.sync_flushed(files)
     }
 
     /// Former name of [`Self::checkpoint_full_half`].
@@ -221,6 +248,7 @@ impl JournaledDisk {
 
     /// Closes the handles of a removed file or directory tree, so that its space is freed.
     fn release_handles(&self, path: &Path) -> io::Result<()> {
+        self.shared.has_removed.store(true, Ordering::Release);
         if let Ok(relative) = path.strip_prefix(&self.root) {
             self.shared.journal.release_handles(relative);
         }

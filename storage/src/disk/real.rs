@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_platform::private;
 use highwater_platform::{
     FileSystem, free_reserved_and_total_bytes, platform, sync_all, sync_data, write_zeroes,
 };
@@ -197,7 +198,7 @@ impl Default for RealDisk {
 
 impl Disk for RealDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir_all(dir)
+        private::create_dir_all(dir)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -231,7 +232,7 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>> {
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
+        let file = private::file_options().read(true).write(true).create_new(true).open(path)?;
         self.file(file, path, mapped_len)
     }
 

@@ -93,6 +93,11 @@ impl DroppedSegments {
         self.removed.iter().map(|entry| entry.info.bytes).sum()
     }
 
+    /// Keeps the files from being recycled, which would leave their contents on the disk.
+    pub fn forbid_recycling(&mut self) {
+        self.spares = None;
+    }
+
     /// Removes the files, or recycles some that no reader holds. May run on any thread. Best
     /// effort: the next `open` removes leftovers.
     pub fn remove_files(self) {

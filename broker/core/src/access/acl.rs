@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 use highwater_wire::internal::RightImage;
 
+use super::Right;
+use super::rights::GROUP;
 use super::rights::{ANY, CLUSTER, Operation, SUBJECT, TOPIC, is_native_type};
 use super::{GROUP_PREFIX, Resource};
 use crate::internal_topics::is_internal;
@@ -21,12 +23,15 @@ use crate::shared_map::SharedMap;
 /// The principal of rules that apply to every user.
 const ALL_USERS: &str = "User:*";
 
+/// The groups of a token that does not list them. No rule can name this principal.
+pub(super) static UNKNOWN_GROUPS: [String; 1] = [String::new()];
+
 /// The properties of a caller that select ACL rules.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Requester<'a> {
     /// Such as `User:ada`.
     pub principal: &'a str,
-    /// The principals of its groups, such as `Group:analysts`.
+    /// The principals of its groups, such as `Group:analysts`, or [`UNKNOWN_GROUPS`].
     pub groups: &'a [String],
     pub host: &'a str,
 }
@@ -34,6 +39,10 @@ pub struct Requester<'a> {
 impl<'a> Requester<'a> {
     pub fn without_groups(principal: &'a str, host: &'a str) -> Self {
         Self { principal, groups: &[], host }
+    }
+
+    fn has_unknown_groups(self) -> bool {
+        self.groups == UNKNOWN_GROUPS
     }
 
     /// The principals whose rules apply to the requester.
@@ -50,6 +59,8 @@ pub struct AclRules {
     by_principal: SharedMap<Arc<str>, Arc<Vec<RightImage>>>,
     /// The principals with a rule that allows `ALTER` on the cluster.
     administrators: SharedMap<Arc<str>, ()>,
+    /// The groups with a deny rule.
+    denied_groups: SharedMap<Arc<str>, ()>,
 }
 
 impl PartialEq for AclRules {
@@ -66,6 +77,9 @@ impl AclRules {
         if allows(&rule, Operation::ALTER) && rule.kind == CLUSTER {
             self.administrators.insert(rule.principal.as_str().into(), ());
         }
+        if rule.is_denied && rule.principal.starts_with(GROUP_PREFIX) {
+            self.denied_groups.insert(rule.principal.as_str().into(), ());
+        }
         match self.by_principal.get_mut(rule.principal.as_str()) {
             Some(rules) => Arc::make_mut(rules).push(rule),
             None => self.by_principal.insert(rule.principal.as_str().into(), Arc::new(vec![rule])),
@@ -76,6 +90,9 @@ impl AclRules {
         let principal = rule.principal.as_str();
         let Some(rules) = self.by_principal.get_mut(principal) else { return };
         Arc::make_mut(rules).retain(|other| other != rule);
+        if !rules.iter().any(|it| it.is_denied) {
+            self.denied_groups.remove(principal);
+        }
         if rules.is_empty() {
             self.remove_principal(principal);
         } else if !rules.iter().any(|it| allows(it, Operation::ALTER) && it.kind == CLUSTER) {
@@ -85,12 +102,14 @@ impl AclRules {
 
     pub(crate) fn remove_principal(&mut self, principal: &str) {
         self.by_principal.remove(principal);
+        self.denied_groups.remove(principal);
         self.administrators.remove(principal);
     }
 
     /// Whether `requester` has lost an allow rule or gained a deny rule since `before`.
     pub fn has_restricted(&self, requester: Requester<'_>, before: &Self) -> bool {
-        requester.principals().any(|principal| {
+        let mut principals = requester.principals().chain(self.possibly_denied_groups(requester));
+        principals.any(|principal| {
             let (old, new) = (before.for_principal(principal), self.for_principal(principal));
             !std::ptr::eq(old, new)
                 && (old.iter().any(|it| !it.is_denied && !new.contains(it))
@@ -106,6 +125,15 @@ impl AclRules {
     /// The rules that name exactly `principal`, such as `User:ada`.
     pub fn for_principal(&self, principal: &str) -> &[RightImage] {
         self.by_principal.get(principal).map_or(&[], |rules| rules.as_slice())
+    }
+
+    /// The groups with a deny rule to which `requester` may belong, if its groups are unknown.
+    fn possibly_denied_groups(
+        &self,
+        requester: Requester<'_>,
+    ) -> impl Iterator<Item = &str> + use<'_> {
+        let groups = requester.has_unknown_groups().then(|| self.denied_groups.keys());
+        groups.into_iter().flatten().map(|principal| &**principal)
     }
 
     /// The rules that apply to `requester`.
@@ -130,11 +158,18 @@ impl AclRules {
         {
             return Err(Some(rule));
         }
+        for group in self.possibly_denied_groups(requester) {
+            let groups = [group.to_owned()];
+            let as_member = Requester { groups: &groups, ..requester };
+            if let Err(Some(rule)) = self.decide(as_member, operation, resource) {
+                return Err(Some(rule));
+            }
+        }
         self.decide_by_own_rules(requester, operation, resource)
     }
 
-    /// Like [`Self::decide`], without the deny rules on a queue's share group. The metadata state
-    /// machine uses this, so its result must be the same in every release (ADR 29).
+    /// Like [`Self::decide`], without the deny rules on a queue's share group or of unknown groups.
+    /// The metadata state machine uses this, so its result must be the same in every release (ADR 29).
     pub(super) fn decide_by_own_rules(
         &self,
         requester: Requester<'_>,
@@ -162,17 +197,6 @@ impl AclRules {
     /// The principals that have rules.
     pub fn principals(&self) -> impl Iterator<Item = &str> {
         self.by_principal.keys().map(|principal| &**principal)
-    }
-
-    /// Whether some deny rule names a group.
-    pub fn denies_some_group(&self) -> bool {
-        self.principals().any(|principal| self.denies_group(principal))
-    }
-
-    /// Whether `principal` is a group that a deny rule names.
-    pub fn denies_group(&self, principal: &str) -> bool {
-        principal.starts_with(GROUP_PREFIX)
-            && self.for_principal(principal).iter().any(|rule| rule.is_denied)
     }
 
     /// Whether some address exists from which `principal` may do `operation`.
@@ -235,12 +259,22 @@ fn allows(rule: &RightImage, operation: Operation) -> bool {
     // user see a subject also lets the user read it.
     let is_schema_read = rule.kind == SUBJECT && operation == Operation::READ;
     let operation = if is_schema_read { Operation::DESCRIBE } else { operation };
-    !rule.is_denied && Operation(rule.operation).implies(operation)
+    !rule.is_denied
+        && (Operation(rule.operation).implies(operation) || covers_asking(rule, operation))
 }
 
 /// Whether `rule` denies `operation`. Unlike an allow rule, a deny rule implies no other operation.
 fn denies(rule: &RightImage, operation: Operation) -> bool {
-    rule.is_denied && [operation.0, Operation::ALL.0].contains(&rule.operation)
+    rule.is_denied
+        && ([operation.0, Operation::ALL.0].contains(&rule.operation)
+            || covers_asking(rule, operation))
+}
+
+/// Whether `operation` is the call of a service, and `rule` is about consuming its group.
+fn covers_asking(rule: &RightImage, operation: Operation) -> bool {
+    rule.kind == GROUP
+        && rule.operation == Operation::READ.0
+        && operation == Right::Ask.required_operation()
 }
 
 /// Returns the rule that allows `ALL` on the cluster, unless another denies administering it.
@@ -439,5 +473,57 @@ mod tests {
                 users.into_iter().any(|user| may(user, Operation::ALTER, Resource::Cluster))
             );
         }
+    }
+
+    #[test]
+    fn unknown_groups_are_denied_only_where_a_groups_rule_could_apply() {
+        let mut acls = AclRules::default();
+        let rule = |principal: &str, name: &str, is_denied| RightImage {
+            principal: principal.into(),
+            kind: TOPIC,
+            name: name.into(),
+            is_prefix: false,
+            operation: Operation::READ.0,
+            host: ANY.into(),
+            is_denied,
+        };
+        let deny = rule("Group:contractors", "payroll", true);
+        acls.add(rule("User:eve", ANY, false));
+        let before = acls.clone();
+        acls.add(deny.clone());
+        let known = Requester::without_groups("User:eve", "10.0.0.1");
+        let unknown = Requester { groups: &UNKNOWN_GROUPS, ..known };
+        let reads = |acls: &AclRules, requester, topic| {
+            acls.decide(requester, Operation::READ, Resource::Topic(topic)).is_ok()
+        };
+        assert!(reads(&acls, known, "payroll") && reads(&acls, unknown, "orders"));
+        assert!(!reads(&acls, unknown, "payroll") && acls.has_restricted(unknown, &before));
+        acls.remove(&deny);
+        assert!(reads(&acls, unknown, "payroll"));
+    }
+
+    #[test]
+    fn consuming_a_group_includes_asking_but_not_the_reverse() {
+        let decide = |rules: &[(Operation, bool)]| {
+            let mut acls = AclRules::default();
+            for (operation, is_denied) in rules {
+                acls.add(RightImage {
+                    principal: "User:gateway".into(),
+                    kind: GROUP,
+                    name: "pricing".into(),
+                    is_prefix: false,
+                    operation: operation.0,
+                    host: ANY.into(),
+                    is_denied: *is_denied,
+                });
+            }
+            let user = Requester::without_groups("User:gateway", "10.0.0.1");
+            [Right::Ask, Right::Consume].map(|it| {
+                acls.decide(user, it.required_operation(), Resource::Group("pricing")).is_ok()
+            })
+        };
+        assert_eq!(decide(&[(Operation::WRITE, false)]), [true, false]);
+        assert_eq!(decide(&[(Operation::READ, false)]), [true, true]);
+        assert_eq!(decide(&[(Operation::ALL, false), (Operation::READ, true)]), [false, false]);
     }
 }

@@ -30,7 +30,7 @@ pub struct Principal {
     /// The name with its type, as in ACL rules: `User:ada`.
     qualified_name: Arc<str>,
     auth_method: AuthMethod,
-    /// The groups in its token. `None` without a token, or if the node did not read them.
+    /// The groups in its token. `None` without a token, or if they are unknown.
     groups: Option<UserGroups>,
     /// The client's IP address.
     host: Arc<str>,
@@ -110,7 +110,11 @@ impl Principal {
 
     /// Returns what ACL rules are matched against.
     pub fn requester(&self) -> Requester<'_> {
-        let groups = self.groups().map(UserGroups::principals).unwrap_or_default();
+        let groups = match (&self.groups, &self.auth_method) {
+            (Some(groups), _) => groups.principals(),
+            (None, AuthMethod::Token(_)) => &acl::UNKNOWN_GROUPS,
+            (None, _) => &[],
+        };
         Requester { principal: &self.qualified_name, groups, host: &self.host }
     }
 
@@ -201,6 +205,8 @@ pub enum Right {
     Publish,
     /// Read events and commit offsets.
     Consume,
+    /// Call the service that has a group's name.
+    Ask,
     /// Create, change and delete it.
     Admin,
 }

@@ -61,7 +61,7 @@ pub(crate) const GROUP: u32 = 3;
 pub const CLUSTER: u32 = 4;
 pub(crate) const TRANSACTIONAL_ID: u32 = 5;
 /// Resource types that Kafka does not have. The codes leave room for its future ones.
-pub(crate) const QUEUE: u32 = 100;
+pub const QUEUE: u32 = 100;
 pub(crate) const SUBJECT: u32 = 101;
 
 /// Whether a resource type exists only in Highwater.
@@ -196,6 +196,7 @@ impl Right {
             Self::See => "see",
             Self::Publish => "publish",
             Self::Consume => "consume",
+            Self::Ask => "ask",
             Self::Admin => "admin",
         }
     }
@@ -204,7 +205,8 @@ impl Right {
     pub fn required_operation(self) -> Operation {
         match self {
             Self::See => Operation::DESCRIBE,
-            Self::Publish => Operation::WRITE,
+            // Kafka has no use for WRITE on a group.
+            Self::Publish | Self::Ask => Operation::WRITE,
             Self::Consume => Operation::READ,
             Self::Admin => Operation::ALTER,
         }
@@ -216,7 +218,9 @@ impl Right {
         match (self, kind) {
             (Self::See, TOPIC) => &[Operation::DESCRIBE, Operation::DESCRIBE_CONFIGS],
             (Self::See, _) => &[Operation::DESCRIBE],
-            (Self::Publish, TOPIC | TRANSACTIONAL_ID | SUBJECT) => &[Operation::WRITE],
+            (Self::Publish, TOPIC | TRANSACTIONAL_ID | SUBJECT) | (Self::Ask, GROUP) => {
+                &[Operation::WRITE]
+            }
             (Self::Consume, TOPIC | GROUP | QUEUE | SUBJECT) => &[Operation::READ],
             (Self::Admin, TOPIC) => {
                 &[Operation::CREATE, Operation::DELETE, Operation::ALTER, Operation::ALTER_CONFIGS]
@@ -277,6 +281,7 @@ pub fn parse_permission(right: &v1::Right) -> Option<(Right, u32)> {
         v1::RightWord::See => Right::See,
         v1::RightWord::Publish => Right::Publish,
         v1::RightWord::Consume => Right::Consume,
+        v1::RightWord::Ask => Right::Ask,
         v1::RightWord::Admin => Right::Admin,
         v1::RightWord::Unspecified => return None,
     };
@@ -303,6 +308,7 @@ pub fn to_permissions(rules: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
             v1::RightWord::Admin,
             v1::RightWord::Publish,
             v1::RightWord::Consume,
+            v1::RightWord::Ask,
             v1::RightWord::See,
         ] {
             let name = match (kind, is_prefix) {

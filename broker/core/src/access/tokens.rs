@@ -289,7 +289,7 @@ impl<'a> Token<'a> {
         self.check_audience(expected)?;
         let expires_at_ms = self.check_times(now_ms)?;
         let read = |claim| self.groups(claim, expected.requires_groups_claim);
-        let groups = expected.groups_claim.as_deref().map(read).transpose()?;
+        let groups = expected.groups_claim.as_deref().map(read).transpose()?.flatten();
         Ok(Identity { user: self.user(&expected.name_claim)?, groups, expires_at_ms })
     }
 
@@ -343,7 +343,7 @@ impl<'a> Token<'a> {
     }
 
     /// Returns all of the user's groups, or fails: a partial list could evade a deny rule.
-    fn groups(&self, claim: &str, is_required: bool) -> Result<UserGroups, TokenError> {
+    fn groups(&self, claim: &str, is_required: bool) -> Result<Option<UserGroups>, TokenError> {
         if self.is_stored_elsewhere(claim) {
             return Err(TokenError::GroupsOmitted(claim.to_owned()));
         }
@@ -353,15 +353,15 @@ impl<'a> Token<'a> {
                                 scope that adds them";
                 return Err(self.wrong_claim(claim, expected.to_owned()));
             }
-            // Some providers omit the claim for a user without groups.
-            None | Some(Value::Null) => Some(Vec::new()),
+            // Some providers omit an empty list, and others any list that the client has not requested.
+            None | Some(Value::Null) => return Ok(None),
             Some(Value::String(name)) => Some(vec![name.as_str()]),
             Some(Value::Array(names)) => names.iter().map(Value::as_str).collect(),
             Some(Value::Bool(_) | Value::Number(_) | Value::Object(_)) => None,
         };
         let expected = "a string or a list of strings (auth.oidc.groups_claim)";
         let names = names.ok_or_else(|| self.wrong_claim(claim, expected.to_owned()))?;
-        Ok(UserGroups::from_names(names)?)
+        Ok(Some(UserGroups::from_names(names)?))
     }
 
     /// Whether the token only refers to a claim (OpenID Connect Core, 5.6.2), or has the flag that
@@ -537,8 +537,8 @@ mod tests {
         claims.as_object_mut().unwrap().extend(further.as_object().unwrap().clone());
         let token = provider.token(&json!({"alg": "EdDSA"}), &claims);
         let expected = ExpectedClaims { groups_claim: Some(claim.into()), ..expected() };
-        let groups = check(&provider.keys(), &token, &expected)?.groups.unwrap();
-        Ok(Vec::from_iter(groups.names()).join("|"))
+        let groups = check(&provider.keys(), &token, &expected)?.groups;
+        Ok(groups.map_or_else(|| "unknown".to_owned(), |it| Vec::from_iter(it.names()).join("|")))
     }
 
     #[test]
@@ -546,7 +546,8 @@ mod tests {
         for (claim, further, expected) in [
             ("groups", json!({"groups": ["b", "/a/x", "b", "*", ""]}), "/a/x|b"),
             ("groups", json!({"groups": "CN=Domain Users,OU=x"}), "CN=Domain Users,OU=x"),
-            ("groups", json!({"roles": ["a"]}), ""),
+            ("groups", json!({"roles": ["a"]}), "unknown"),
+            ("groups", json!({"groups": []}), ""),
             ("roles", json!({"roles": ["a"], "_claim_names": {"groups": "src1"}}), "a"),
             ("realm_access.roles", json!({"realm_access": {"roles": ["a"]}}), "a"),
             ("access.my.app.roles", json!({"access": {"my.app": {"roles": ["a"]}}}), "a"),

@@ -75,6 +75,19 @@ impl PeerSender for PeerStreamSender {
     }
 }
 
+/// Whether an entry of the data directory can hold events or credentials.
+fn holds_user_data(name: &str) -> bool {
+    [
+        "groups",
+        "set-aside",
+        "remote-cache",
+        "appends-a.journal",
+        "appends-b.journal",
+        "unreplayed-appends",
+    ]
+    .contains(&name)
+}
+
 impl Node {
     /// Opens the data directory and its replicas, starts the workers, and bootstraps, joins or
     /// rejoins the cluster in the background. The node can serve immediately: requests that need
@@ -82,6 +95,7 @@ impl Node {
     pub fn start(config: NodeConfig, deps: NodeDeps) -> Result<Node, StartError> {
         let clock = ClusterClock::new(Arc::clone(&deps.clock), Arc::clone(&deps.metrics));
         let extensions = NodeExtensions {
+            needs_authorization: None,
             confirmation: ConfirmationPolicy::default(),
             balance: BalancePolicy::default(),
             peers: Vec::new(),
@@ -108,6 +122,10 @@ impl Node {
         deps.disk.create_dir_all(&config.data_dir).map_err(|source| {
             failed(StorageError::Io { operation: "create", path: config.data_dir.clone(), source })
         })?;
+        if let Err(error) = highwater_platform::private::close_directory(&data_dir, holds_user_data)
+        {
+            tracing::warn!(%error, "cannot close the data directory to other users");
+        }
         let lock = DirLock::acquire(&config.data_dir).map_err(|error| match error {
             StorageError::Locked { .. } => StartError::Config {
                 key: "node.data_dir",
@@ -187,6 +205,7 @@ impl Node {
             addresses: AddressBook::default(),
             foreign_clusters: Mutex::default(),
             claim: Default::default(),
+            needs_authorization: extensions.needs_authorization,
             recovery_claims: RecoveryClaims::default(),
             fences,
             replicas_behind: Mutex::default(),

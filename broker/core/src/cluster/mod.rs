@@ -73,6 +73,7 @@ pub use settings::cluster_config;
 pub use settings::group_config;
 pub use settings::group_config::GroupConfig;
 pub use settings::names::check_topic_name;
+pub use settings::names::is_legal as is_legal_in_name;
 pub use settings::queue_settings::{
     OnFailure, QUEUE_DELAYS, QueueOrder, QueueRetention, QueueSettings,
 };

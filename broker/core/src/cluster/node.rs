@@ -75,6 +75,8 @@ pub(super) struct Inner {
     /// Ids of foreign clusters found at former addresses of this cluster's nodes, by address.
     pub(super) foreign_clusters: Mutex<BTreeMap<String, String>>,
     pub(super) claim: Claim,
+    /// See [`super::NodeExtensions::needs_authorization`].
+    pub(super) needs_authorization: Option<String>,
     pub(super) fences: Fences,
     pub(super) recovery_claims: RecoveryClaims,
     /// Number of replicas still catching up after startup. Written by `startup_sync`.
@@ -271,6 +273,9 @@ impl Node {
         check(registered, "registration", detail);
         if let Some(why) = self.unconfirmed_reason() {
             check(false, "permissions", why);
+        }
+        if let Some(why) = self.exposure() {
+            check(false, "exposure", why.to_owned());
         }
         if let Some(why) = self.inner.claim.reason() {
             check(false, "identity", why);

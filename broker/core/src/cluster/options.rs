@@ -122,6 +122,8 @@ pub struct NodeExtensions {
     pub internal_replication_factor: u32,
     /// The number of replica workers; `None` derives it from the available cores.
     pub workers: Option<usize>,
+    /// Why the node cannot serve its clients while authorization is not enforced, if it cannot.
+    pub needs_authorization: Option<String>,
     /// Replaces [`NodeDeps::clock`].
     pub cluster_clock: Arc<ClusterClock>,
 }

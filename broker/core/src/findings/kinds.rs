@@ -46,6 +46,7 @@ kinds! {
     NextStartFails = "next_start_fails", Problem;
     ConnectionsRejected = "connections_rejected", Problem;
     JoinsRejected = "joins_rejected", Problem;
+    AuthorizationBypassed = "authorization_bypassed", Problem;
     NodeProblem = "node_problem", Problem;
     CertificateWarning = "certificate_warning", Notice;
     SetAsideCopies = "set_aside_copies", Notice;
@@ -98,7 +99,6 @@ kinds! {
     UpgradeUnfinalized = "upgrade_unfinalized", Notice;
     InternalPlaintext = "internal_plaintext", Notice;
     UnmatchedPrincipals = "unmatched_principals", Notice;
-    GroupsClaimOptional = "groups_claim_optional", Notice;
     DeadLetterNotice = "dead_letter_notice", Notice;
     AuthorizationOff = "authorization_off", Notice;
 

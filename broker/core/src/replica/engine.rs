@@ -57,6 +57,9 @@ pub use super::runtime::assignment::{WORKERS_MAX, worker_of, workers_for};
 const SLEEP_AFTER_TIMEOUTS: u32 = 4;
 /// Interval at which the append journal's flush thread checks for shutdown.
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The bounds of the interval at which deleted events are erased from the append journal.
+const ERASURE_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const ERASURE_INTERVAL_MAX: Duration = Duration::from_secs(20);
 
 /// The configuration of an [`Engine`].
 #[derive(Clone)]
@@ -224,9 +227,18 @@ impl Engine {
     fn start_background(&self) -> std::io::Result<()> {
         let config = &self.inner.config;
         let (appends, fatal) = (self.inner.appends.clone(), Arc::clone(&config.fatal));
+        let clock = Arc::clone(&config.clock);
+        let erasure_interval =
+            (2 * config.retention_check).clamp(ERASURE_INTERVAL_MIN, ERASURE_INTERVAL_MAX);
         self.inner.journal_flusher.start("settle", move |stopping| {
+            let mut erased_at = clock.monotonic();
             while !stopping.wait(Duration::ZERO) {
-                if let Err(error) = appends.checkpoint_full_half(FLUSH_POLL_INTERVAL) {
+                let mut outcome = appends.checkpoint_full_half(FLUSH_POLL_INTERVAL);
+                if clock.monotonic() >= erased_at + erasure_interval {
+                    outcome = outcome.and_then(|()| appends.erase_removed());
+                    erased_at = clock.monotonic();
+                }
+                if let Err(error) = outcome {
                     fatal(format!("appended entries could not be synced ({error})"));
                     return;
                 }

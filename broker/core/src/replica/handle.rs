@@ -5,13 +5,12 @@ mod conditions;
 mod mirror;
 mod queues;
 mod relays;
+mod ticket;
 mod tiering;
 mod transactions;
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,7 +20,8 @@ use highwater_wire::internal::MembersChange;
 use highwater_wire::v1;
 use tokio::sync::oneshot;
 
-use super::core::{Appended, Conditions, CoreResponse, ProposalBody, Quarantine, ReplicaView};
+pub use self::ticket::AppendTicket;
+use super::core::{Conditions, CoreResponse, ProposalBody, Quarantine, ReplicaView};
 use super::epochs::EpochEnd;
 use super::members::{Follower, Members, Step};
 use super::partition_reader::Stored;
@@ -40,27 +40,6 @@ const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(3);
 const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest wait for acknowledged batches to be committed. The followers' disks may be full.
 const ACKNOWLEDGED_COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A future for the result of an append. Dropping it does not cancel the append.
-#[derive(Debug)]
-pub struct AppendTicket {
-    response: oneshot::Receiver<Result<CoreResponse, BrokerError>>,
-}
-
-impl Future for AppendTicket {
-    type Output = Result<Appended, BrokerError>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.response).poll(context).map(|response| match response {
-            Ok(Ok(CoreResponse::Appended(appended))) => Ok(appended),
-            Ok(Ok(other)) => {
-                Err(BrokerError::Internal(format!("unexpected response to an append: {other:?}")))
-            }
-            Ok(Err(error)) => Err(error),
-            Err(_) => Err(BrokerError::OutcomeUnknown { why: "the replica stopped" }),
-        })
-    }
-}
 
 /// A replica's view of its partition. Only the leader's is complete.
 #[derive(Clone, Debug, Default)]
@@ -661,6 +640,19 @@ impl PartitionHandle {
     /// Advances the log start offset on all replicas. Returns the new offset once it is applied
     /// locally.
     pub async fn trim(&self, to_offset: u64) -> Result<u64, BrokerError> {
+        self.advance_log_start(to_offset, ProposalBody::AdvanceLogStart).await
+    }
+
+    /// Like [`Self::trim`], for a user. The replicas then also erase the records within a segment.
+    pub async fn trim_and_erase(&self, to_offset: u64) -> Result<u64, BrokerError> {
+        self.advance_log_start(to_offset, ProposalBody::Trim).await
+    }
+
+    async fn advance_log_start(
+        &self,
+        to_offset: u64,
+        body: fn(u64) -> ProposalBody,
+    ) -> Result<u64, BrokerError> {
         self.check_is_leader()?;
         let mut view = *self.shared.view.borrow();
         if to_offset > view.high_watermark {
@@ -669,7 +661,7 @@ impl PartitionHandle {
         if to_offset > view.high_watermark {
             return Err(out_of_range(offset_to_wire(to_offset), &view));
         }
-        match self.propose(ProposalBody::AdvanceLogStart(to_offset), MaySync::Yes).await {
+        match self.propose(body(to_offset), MaySync::Yes).await {
             Ok(Ok(CoreResponse::LogStart(start))) => Ok(start),
             other => Err(unexpected(other)),
         }

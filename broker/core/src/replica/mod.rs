@@ -54,7 +54,7 @@ pub use self::core::{MirrorAppend, MirrorPosition, RemoteChange};
 pub(crate) use self::core::{Salvage, SalvageContext};
 pub use append_set::{Append, AppendResults, AppendSet};
 pub(crate) use cleanup::compaction_policy::{
-    CompactionTriggers, ConfirmedSettings, SettingsRequest,
+    CompactionTriggers, ConfirmedSettings, GainMin, SettingsRequest,
 };
 pub use cleanup::deletion::{Demands, RetentionSegment, deletable_to};
 pub use cleanup::retention::RetentionInputs;

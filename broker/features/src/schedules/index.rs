@@ -7,6 +7,7 @@ use highwater_wire::v1::ScheduleState;
 use ring::digest::{SHA256, digest};
 
 use super::sorted_set::{Packable, SortedSet};
+use super::store::QUALIFIER;
 
 /// A schedule's position in time order. Schedules with equal times are in the order of creation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,6 +85,13 @@ impl Index {
         self.find(hash(id))
     }
 
+    /// Returns the timers of the schedules that may have this ID, in any topic.
+    pub(super) fn candidates(&self, id: &str) -> impl Iterator<Item = Timer> {
+        let prefix = hash(id.as_bytes()) & ID_BITS;
+        let following = self.by_id.iter_from((prefix, Timer::MIN));
+        following.take_while(move |(hash, _)| hash & ID_BITS == prefix).map(|(_, timer)| timer)
+    }
+
     /// Makes the record at `offset` the current one of `id`, and returns its timer.
     pub(super) fn insert(&mut self, id: &[u8], offset: u64, record: &ScheduleRecord) -> Timer {
         let hash = hash(id);
@@ -141,9 +149,18 @@ impl Index {
     }
 }
 
+/// The bits of a hash that depend only on the ID, so that its schedules are neighbours.
+const ID_BITS: u64 = u64::MAX << 32;
+
 /// Returns a hash that is the same in every version, and for which no client can find a second ID.
-fn hash(id: &[u8]) -> u64 {
-    digest(&SHA256, id).as_ref().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+fn hash(name: &[u8]) -> u64 {
+    let of = |bytes| {
+        digest(&SHA256, bytes).as_ref().first_chunk().map_or(0, |it| u64::from_be_bytes(*it))
+    };
+    match name.iter().position(|byte| *byte == QUALIFIER as u8) {
+        Some(end) => of(&name[..end]) & ID_BITS | of(name) & !ID_BITS,
+        None => of(name),
+    }
 }
 
 #[cfg(test)]

@@ -93,7 +93,8 @@ impl Schedules {
             page.extend(listed.into_iter().filter(|(_, listed)| {
                 listed.schedule.as_ref().is_some_and(|it| {
                     is_visible(it)
-                        && (listed.recurring.is_none() || recurring_ids.insert(it.id.clone()))
+                        && (listed.recurring.is_none()
+                            || recurring_ids.insert((it.id.clone(), it.topic.clone())))
                 })
             }));
         }

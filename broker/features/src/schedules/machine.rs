@@ -312,7 +312,7 @@ impl Machine {
             let expired = timers.first().filter(|it| is_full || it.time_ms <= ended_by_ms);
             let Some(timer) = expired.filter(|_| self.may_read()) else { break };
             let entry = self.store.read(timer)?;
-            self.store.delete(&entry.schedule.id);
+            self.store.delete(&entry);
             ended_by_ms = self.now.wall_ms.saturating_sub(retention_ms);
         }
         Ok(())

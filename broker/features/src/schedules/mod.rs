@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use highwater_wire::feature_level;
+use highwater_wire::internal::CallScheduleCoordinatorResponse;
 use highwater_wire::internal::CreateSchedules;
 use highwater_wire::internal::call_schedule_coordinator_request::Request;
 use highwater_wire::partitioner::partition_for_key;
@@ -81,6 +82,15 @@ pub struct Schedules {
     context: Arc<Context>,
     coordinators: Arc<Coordinators<Shard>>,
     random: Mutex<SmallRng>,
+}
+
+fn schedule_in(
+    response: &mut CallScheduleCoordinatorResponse,
+    id: &str,
+    topic: &str,
+) -> Result<v1::Schedule, BrokerError> {
+    let found = response.schedules.pop().filter(|it| it.topic == topic);
+    found.ok_or_else(|| BrokerError::UnknownSchedule { id: id.to_owned() })
 }
 
 impl Schedules {
@@ -163,23 +173,37 @@ impl Schedules {
         Ok(created.into_values().collect())
     }
 
-    /// Returns a schedule in any state.
-    pub async fn get(&self, id: &str, deadline: Deadline) -> Result<v1::Schedule, ScheduleError> {
-        Ok(self.call_for_id(id, Request::Get(id.to_owned()), deadline).await?.0)
+    /// Returns the schedules with this ID, in any state: that of `topic`, or all if that is empty.
+    pub async fn get(
+        &self,
+        id: &str,
+        topic: &str,
+        deadline: Deadline,
+    ) -> Result<Vec<v1::Schedule>, ScheduleError> {
+        let mut found =
+            self.call_for_id(id, Request::Get(self.name_of(id, topic)), deadline).await?.schedules;
+        found.retain(|it| topic.is_empty() || it.topic == topic);
+        Ok(found)
     }
 
-    /// Like [`Self::get`], with the record if that is still stored, and the status if it recurs.
+    /// Returns a topic's schedule, with the record if that is still stored, and the status if it recurs.
     pub async fn read(
         &self,
         id: &str,
+        topic: &str,
         deadline: Deadline,
     ) -> Result<(v1::Schedule, Option<v1::RecurrenceStatus>), ScheduleError> {
-        match self.call_for_id(id, Request::Read(id.to_owned()), deadline).await {
-            Err(error) if error.is_unknown_request() => {
-                let why = "inspecting a schedule needs version 0.4.0 on every node".to_owned();
-                Err(BrokerError::NotReady { why }.into())
-            }
-            read => read,
+        let mut response =
+            self.call_for_id(id, Request::Read(self.name_of(id, topic)), deadline).await?;
+        Ok((schedule_in(&mut response, id, topic)?, response.recurring.remove(id)))
+    }
+
+    fn name_of(&self, id: &str, topic: &str) -> String {
+        let is_by_topic = self.context.node.feature_level() >= feature_level::SCHEDULE_IDS_BY_TOPIC;
+        if is_by_topic && !topic.is_empty() {
+            store::qualified_name(id, topic)
+        } else {
+            id.to_owned()
         }
     }
 
@@ -190,7 +214,9 @@ impl Schedules {
         deadline: Deadline,
     ) -> Result<v1::Schedule, ScheduleError> {
         request.request_id = self.request_id(request.request_id);
-        Ok(self.call_for_id(&request.id.clone(), Request::Cancel(request), deadline).await?.0)
+        let (id, topic) = (request.id.clone(), request.topic.clone());
+        let mut response = self.call_for_id(&id, Request::Cancel(request), deadline).await?;
+        Ok(schedule_in(&mut response, &id, &topic)?)
     }
 
     async fn call_for_id(
@@ -198,15 +224,13 @@ impl Schedules {
         id: &str,
         request: Request,
         deadline: Deadline,
-    ) -> Result<(v1::Schedule, Option<v1::RecurrenceStatus>), ScheduleError> {
+    ) -> Result<CallScheduleCoordinatorResponse, ScheduleError> {
         validation::check_id(id)?;
-        let unknown = || BrokerError::UnknownSchedule { id: id.to_owned() }.into();
         let partition = match self.partitions().await? {
-            0 => return Err(unknown()),
+            0 => return Err(BrokerError::UnknownSchedule { id: id.to_owned() }.into()),
             partitions => partition_for_key(series_of(id).as_bytes(), partitions),
         };
-        let mut response = self.call(partition, request, deadline).await?;
-        response.schedules.pop().map(|it| (it, response.recurring.remove(id))).ok_or_else(unknown)
+        self.call(partition, request, deadline).await
     }
 
     /// Returns the number of partitions, which is 0 until the first schedule creates the topic.

@@ -22,14 +22,6 @@ pub enum ScheduleError {
     Remote(#[from] PeerError),
 }
 
-impl ScheduleError {
-    /// Whether an older coordinator did not recognise the kind of request.
-    pub(super) fn is_unknown_request(&self) -> bool {
-        matches!(self, Self::Remote(PeerError::Refused { metadata, .. })
-            if metadata.get("field").is_some_and(|it| it == "request"))
-    }
-}
-
 impl AttemptError for ScheduleError {
     fn reason(&self) -> &str {
         match self {

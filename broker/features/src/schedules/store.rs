@@ -23,6 +23,8 @@ pub(super) const LEADERSHIP_KEY: u8 = 0;
 pub(super) const SCHEDULE_KEY: u8 = 1;
 pub(super) const PRODUCER_KEY: u8 = 2;
 pub(super) const ROUTE_KEY: u8 = 3;
+/// Separates the ID from the topic in a [`qualified_name`].
+pub(super) const QUALIFIER: char = '\0';
 
 /// A decoded record. `None` is a tombstone.
 pub(super) enum Decoded {
@@ -93,9 +95,24 @@ pub(super) struct Entry {
     /// The user who created or last replaced it; empty if that is unknown.
     pub(super) user: String,
     pub(super) recurring: Option<RecurrenceRecord>,
+    /// Whether it is stored under its [`qualified_name`], because another topic had the ID first.
+    pub(super) is_qualified: bool,
+}
+
+/// Returns the name that selects one topic's schedule. An ID has no control characters.
+pub(super) fn qualified_name(id: &str, topic: &str) -> String {
+    format!("{id}{QUALIFIER}{topic}")
 }
 
 impl Entry {
+    fn key(&self) -> Bytes {
+        let v1::Schedule { id, topic, .. } = &self.schedule;
+        match self.is_qualified {
+            true => key(SCHEDULE_KEY, qualified_name(id, topic).as_bytes()),
+            false => key(SCHEDULE_KEY, id.as_bytes()),
+        }
+    }
+
     /// Returns the record that enters the topic at the schedule's time.
     pub(super) fn due_record(&self) -> Option<Cow<'_, v1::Record>> {
         let v1::Schedule { id, at_ms, record, .. } = &self.schedule;
@@ -133,13 +150,14 @@ impl Store {
 
     /// Returns a schedule's current record. Compaction keeps those, so it is always readable.
     pub(super) fn read(&mut self, Timer { offset, .. }: Timer) -> Result<Entry, BrokerError> {
-        let value = match offset.checked_sub(self.log_end) {
+        let stored = match offset.checked_sub(self.log_end) {
             Some(position) => {
-                let queued = usize::try_from(position).ok().and_then(|it| self.queued.get(it));
-                queued.and_then(|(_, value)| value.clone())
+                usize::try_from(position).ok().and_then(|it| self.queued.get(it)).cloned()
             }
             None => self.read_committed(offset)?,
         };
+        let (key, value) = stored.unwrap_or_default();
+        let is_qualified = key.contains(&(QUALIFIER as u8));
         self.bytes_read += value.as_ref().map_or(0, Bytes::len);
         match decode(offset, value)? {
             Some(ScheduleRecord {
@@ -150,15 +168,23 @@ impl Store {
                 user,
                 recurring,
                 ..
-            }) => Ok(Entry { schedule, topic_id, request_ids, fingerprints, user, recurring }),
+            }) => Ok(Entry {
+                schedule,
+                topic_id,
+                request_ids,
+                fingerprints,
+                user,
+                recurring,
+                is_qualified,
+            }),
             _ => Err(malformed(offset)),
         }
     }
 
-    fn read_committed(&mut self, offset: u64) -> Result<Option<Bytes>, BrokerError> {
+    fn read_committed(&mut self, offset: u64) -> Result<Option<EncodedRecord>, BrokerError> {
         let find = |records: &[StoredRecord]| {
             let position = records.binary_search_by_key(&offset, |it| it.offset).ok()?;
-            records[position].value.clone()
+            Some((records[position].key.clone()?, records[position].value.clone()))
         };
         if let Some(value) = find(&self.cached) {
             return Ok(Some(value));
@@ -169,9 +195,10 @@ impl Store {
 
     /// Queues a schedule's new record.
     pub(super) fn put(&mut self, entry: Entry, metadata_index: u64, now_ms: i64) -> Timer {
-        let Entry { schedule, topic_id, request_ids, mut fingerprints, user, recurring } = entry;
+        let key = entry.key();
+        let Entry { schedule, topic_id, request_ids, mut fingerprints, user, recurring, .. } =
+            entry;
         fingerprints.retain(|id, _| request_ids.contains(id));
-        let key = key(SCHEDULE_KEY, schedule.id.as_bytes());
         let ended_at_ms = if schedule.state() == v1::ScheduleState::Scheduled { 0 } else { now_ms };
         let schedule = Some(schedule);
         let record = ScheduleRecord {
@@ -190,9 +217,10 @@ impl Store {
     }
 
     /// Queues a schedule's tombstone.
-    pub(super) fn delete(&mut self, id: &str) {
-        self.index.remove(id.as_bytes());
-        self.queue(key(SCHEDULE_KEY, id.as_bytes()), None);
+    pub(super) fn delete(&mut self, entry: &Entry) {
+        let key = entry.key();
+        self.index.remove(&key[1..]);
+        self.queue(key, None);
     }
 
     pub(super) fn put_producer(&mut self, producer: ScheduleProducerRecord) {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use highwater_remote::format::{ListedObject, Name, ObjectBuilder};
 use highwater_storage::StoredEntry;
+use highwater_wire::batch;
 
 use super::TieringError;
 use crate::error::BrokerError;
@@ -15,10 +16,16 @@ const READ_BYTES: u64 = 256 << 10;
 
 /// Estimates the size of `offsets` without reading, as if a segment's records had equal sizes.
 pub(super) fn estimate_bytes(handle: &PartitionHandle, offsets: &Range<u64>) -> u64 {
-    let shares = handle.shared.reader.log.segments().into_iter().filter_map(|segment| {
-        let end = segment.end_offset.min(offsets.end);
-        let overlap = end.checked_sub(segment.base_offset.max(offsets.start))?;
-        segment.bytes.saturating_mul(overlap).checked_div(segment.end_offset - segment.base_offset)
+    let reader = &handle.shared.reader;
+    let manifest = reader.compacted.manifest();
+    let compacted = manifest
+        .iter()
+        .flat_map(|it| &it.segments)
+        .map(|it| (it.base_offset..it.end_offset, it.bytes));
+    let log = reader.log.segments().into_iter().map(|it| (it.base_offset..it.end_offset, it.bytes));
+    let shares = compacted.chain(log).filter_map(|(stored, bytes)| {
+        let overlap = stored.end.min(offsets.end).checked_sub(stored.start.max(offsets.start))?;
+        bytes.saturating_mul(overlap).checked_div(stored.end - stored.start)
     });
     shares.sum()
 }
@@ -47,7 +54,9 @@ pub(super) fn build_object(
     name: Name,
 ) -> Result<(ListedObject, Bytes), TieringError> {
     // Feature levels before 7 did not record that a topic had been compacted.
-    let compacted_to = handle.shared.reader.compacted.end_offset();
+    // A pass that only erases trimmed records leaves the others whole.
+    let compacted = &handle.shared.reader.compacted;
+    let compacted_to = compacted.manifest().map_or(0, |it| it.cleaned_to);
     if offsets.start < compacted_to {
         return Err(TieringError::Blocked(format!(
             "the events before offset {compacted_to} were compacted and cannot be uploaded; trim \
@@ -64,6 +73,18 @@ pub(super) fn build_object(
         }
         aborted.into_iter().for_each(|aborted| builder.add_aborted(aborted.into()));
         for entry in entries {
+            // An erasure has dropped aborted batches, and an object's offsets are contiguous.
+            if from < entry.base_offset.min(compacted.end_offset()) {
+                let gap = gap_batch(from..entry.base_offset);
+                let invalid =
+                    |error| TieringError::Format(format!("the gap at offset {from}"), error);
+                if !builder
+                    .push(&gap, entry.meta.term, entry.meta.append_time_ms)
+                    .map_err(invalid)?
+                {
+                    break 'object;
+                }
+            }
             let fits = builder.push(&entry.payload, entry.meta.term, entry.meta.append_time_ms);
             let invalid =
                 |error| TieringError::Format(format!("the batch at offset {from}"), error);
@@ -75,6 +96,15 @@ pub(super) fn build_object(
     }
     let empty = || BrokerError::Internal(format!("offsets {offsets:?} have no batch to upload"));
     Ok(builder.finish(name).ok_or_else(empty)?)
+}
+
+/// Returns a batch without records that occupies `offsets`, which lie within one segment.
+fn gap_batch(offsets: Range<u64>) -> Vec<u8> {
+    let mut gap =
+        batch::gap(u32::try_from(offsets.end - offsets.start).unwrap_or(u32::MAX)).to_vec();
+    // The checksum does not cover the base offset.
+    gap[..8].copy_from_slice(&offsets.start.to_be_bytes());
+    gap
 }
 
 /// Reads batches and markers up to the stable offset, with their aborted transactions (TS3).

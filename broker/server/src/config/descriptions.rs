@@ -120,6 +120,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
          `broker-cli auth`.",
     ),
     (
+        "auth.anonymous",
+        "Whether anonymous clients on other machines get full access while authorization is not \
+         enforced. With `refused`, a node that they can reach is then not ready.",
+    ),
+    (
         "auth.plain_secrets",
         "Whether passwords, API keys and tokens from other machines are accepted without TLS. Set \
          `accepted` behind a proxy that terminates TLS.",

@@ -345,7 +345,7 @@ fn listener_that_requires_credentials_is_not_reported_as_open() {
     let encrypted = load_set(&[&exposed[..], &tls].concat()).unwrap();
     assert!(encrypted.warnings().is_empty(), "{:?}", encrypted.warnings());
     // `auth.initial` has no effect on a cluster that was bootstrapped with authorization off.
-    assert!(encrypted.listener_warnings(false)[0].contains("without authentication"));
+    assert!(encrypted.warnings_with(false)[0].contains("without authentication"));
 }
 
 #[test]
@@ -488,11 +488,8 @@ fn compose_files_are_valid_configurations() {
         config.validate().unwrap();
         let secured = (config.auth.is_initially_on, config.internal_tls.ca_file.is_some());
         assert_eq!(secured, (is_secured, is_secured), "{file}");
-        let [warning] = &config.listener_warnings(is_secured)[..] else { panic!("{file}") };
-        assert!(warning.contains("listen.http"), "{warning}");
-        for key in ["listen.client", "listen.internal", "kafka.listen", "web.listen"] {
-            assert_eq!(warning.contains(key), !is_secured, "{key}: {warning}");
-        }
+        assert_eq!(config.warnings(), [""; 0], "{file}");
+        assert_eq!(config.needs_authorization().is_some(), is_secured, "{file}");
     }
     assert!(variables.len() > 10, "{variables:?}");
 }

@@ -7,7 +7,6 @@ use super::{Kafka, errors};
 use crate::access::filter_matches;
 use crate::access::rights::is_native_type;
 use crate::error::BrokerError;
-use crate::service::check_rule;
 
 /// In a filter, matches every value of the field.
 const ANY: i8 = 1;
@@ -97,7 +96,7 @@ fn read_creation(
     let (operation, permission_type) = (body.i8()?, body.i8()?);
     body.tags()?;
     let rule = || {
-        let rule = RightImage {
+        Ok(RightImage {
             principal,
             kind: kafka_resource_type(resource_type)?,
             name,
@@ -105,9 +104,7 @@ fn read_creation(
             operation: concrete(operation, "operation")?,
             host,
             is_denied: is_denied(permission_type)?,
-        };
-        check_rule(&rule).map_err(cluster_failure)?;
-        Ok(rule)
+        })
     };
     Ok(rule())
 }
@@ -172,7 +169,10 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
-        let creations = body.list(|body| read_creation(version, body))?;
+        let check = |rule| {
+            self.service.access().check_new_rule(&rule).map(|()| rule).map_err(cluster_failure)
+        };
+        let creations = body.list(|body| Ok(read_creation(version, body)?.and_then(check)))?;
         let valid = creations.iter().flatten().cloned().collect();
         let created =
             self.service.access().add_acls(&self.caller, valid).await.map_err(cluster_failure);

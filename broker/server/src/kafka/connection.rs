@@ -55,6 +55,7 @@ pub(super) struct Connection {
     client: Arc<Client>,
     listing: Arc<net::ClientListing>,
     sasl: SaslState,
+    is_stranger: bool,
     socket: Socket,
     buffer: ReadBuffer,
     large_request: RequestAdmission,
@@ -96,7 +97,7 @@ impl Connection {
         let caller = caller.unwrap_or_else(|_| Principal::anonymous().with_host(&info.host));
         let accepts_secrets = kafka.service.authentication().accepts_secrets(&info);
         let sasl = SaslState::new(info.clone());
-        let net::Connection { in_flight, gate, slot, listing, host, .. } = info;
+        let net::Connection { in_flight, gate, slot, listing, host, is_stranger, .. } = info;
         Self {
             kafka: Arc::new(Kafka {
                 caller,
@@ -106,6 +107,7 @@ impl Connection {
             }),
             listing,
             sasl,
+            is_stranger,
             client: Arc::new(Client {
                 host,
                 slot,
@@ -156,7 +158,7 @@ impl Connection {
             }
             let kafka = Arc::clone(&self.kafka);
             let is_unauthenticated =
-                self.kafka.service.authorizer().must_authenticate(&self.kafka.caller);
+                kafka.service.authentication().must_authenticate(&kafka.caller, self.is_stranger);
             let bytes_max = if is_unauthenticated { UNAUTHENTICATED_BYTES_MAX } else { usize::MAX };
             let may_read = !is_half_closed
                 && self.admitting.is_none()
@@ -229,7 +231,7 @@ impl Connection {
 
     /// Checks that the caller is authenticated and within its connection quota.
     fn admit(&self) -> Result<(), BrokerError> {
-        self.kafka.service.authorizer().check_authenticated(&self.kafka.caller)?;
+        self.kafka.service.authentication().admit(&self.kafka.caller, self.is_stranger)?;
         self.kafka.service.monitoring().list_connection(&self.listing, &self.kafka.caller, "Kafka");
         self.kafka.service.quotas().take_connection_slot(&self.kafka.caller, &self.client.slot)
     }

@@ -3,6 +3,7 @@
 //! The checks are those of the Rust client's verifier. They produce only warnings, because other
 //! clients may be more lenient. The same advice applies if a mirror rejects its source's certificate.
 
+use super::certificate_expiry::outside_validity;
 use highwater_transport::http1::crypto_provider;
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -39,7 +40,10 @@ pub(super) fn rejection_reasons(
         parsed.verify_for_usage(algorithms, &anchors, intermediates, now, usage, None, None);
     let mut reasons = match verified {
         // A missing CA shows up as a bad signature if a certificate in the chain has the same name.
-        Ok(_) | Err(Error::UnknownIssuer | Error::InvalidSignatureForPublicKey) => Vec::new(),
+        // The verifier does not check the dates of an anchor.
+        Ok(_) | Err(Error::UnknownIssuer | Error::InvalidSignatureForPublicKey) => {
+            Vec::from_iter(outside_validity(chain, now))
+        }
         Err(error) => vec![describe_error(&error)],
     };
     for AdvertisedHost { host, key } in hosts {

@@ -10,15 +10,23 @@ pub(super) fn not_after(certificate: &[u8]) -> Option<i64> {
     validity_bound(certificate, 1)
 }
 
-/// Says why a certificate is not valid at `now`, if it is not. The result completes a sentence that
-/// starts with its path.
-pub(super) fn outside_validity(certificate: &[u8], now: UnixTime) -> Option<&'static str> {
+/// Says why a chain is not valid at `now`, if one of its certificates is not (RFC 5280, 6.1.3). The
+/// result completes a sentence that starts with its path.
+pub(super) fn outside_validity(chain: &[impl AsRef<[u8]>], now: UnixTime) -> Option<String> {
     let now = now.as_secs().cast_signed();
-    if now < validity_bound(certificate, 0)? {
-        Some("is not valid yet, so it is rejected: check this machine's clock")
-    } else {
-        (now > not_after(certificate)?).then_some("has expired, so it is rejected: issue a new one")
-    }
+    (1..).zip(chain).find_map(|(number, link)| {
+        let problem = if now < validity_bound(link.as_ref(), 0)? {
+            "is not valid yet, so it is rejected: check this machine's clock"
+        } else if now > not_after(link.as_ref())? {
+            "has expired, so it is rejected: issue a new one"
+        } else {
+            return None;
+        };
+        Some(match number {
+            1 => problem.to_owned(),
+            _ => format!("has a chain whose certificate {number} {problem}"),
+        })
+    })
 }
 
 /// Returns the start (0) or the end (1) of a certificate's validity.

@@ -89,6 +89,8 @@ pub(crate) struct Connection {
     pub(crate) is_admin_socket: bool,
     /// Whether the connection is safe from eavesdropping: encrypted, or local to the machine.
     pub(crate) is_private: bool,
+    /// Whether the client is on another machine, and has presented no certificate.
+    pub(crate) is_stranger: bool,
     /// The password that was last verified on this connection.
     pub(crate) password: Arc<Mutex<Option<Fingerprint>>>,
 }
@@ -111,6 +113,7 @@ impl Connection {
             is_admin_socket: false,
             password: Arc::default(),
             is_private,
+            is_stranger: false,
         }
     }
 
@@ -127,6 +130,7 @@ impl Connection {
             is_admin_socket: true,
             is_private: true,
             password,
+            is_stranger: false,
         }
     }
 }
@@ -210,11 +214,12 @@ pub(crate) fn accept_clients(
             let wire = unless_evicted(&permit, handshake(stream, acceptor)).await?;
             match wire {
                 Ok(wire) => {
+                    let is_stranger = !info.is_private && !wire.has_certificate();
                     let (user, is_private) = (wire.user(), info.is_private || !is_plain);
                     let greeting = Greeting::expect_bytes(protocol_start.greeting_bytes);
                     let socket =
                         Socket { _gauge: Some(gauge), ..Socket::new(wire, greeting, permit) };
-                    Some((Connection { user, is_private, ..info }, socket))
+                    Some((Connection { user, is_private, is_stranger, ..info }, socket))
                 }
                 Err(why) => {
                     limits.metrics.handshake_failed();

@@ -11,6 +11,8 @@ use crate::config::TlsStage;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerStage {
     pub(crate) stage: TlsStage,
+    /// Whether the node is ready only while authorization is enforced.
+    pub(crate) needs_authorization: bool,
     /// False if the node did not respond to the latest connection attempt.
     pub(crate) is_current: bool,
 }
@@ -24,10 +26,10 @@ pub(crate) struct PeerStages {
 
 impl PeerStages {
     /// Records the result of a connection attempt; `None` if the node did not respond.
-    pub(crate) fn record(&self, node: NodeId, stage: Option<TlsStage>) {
+    pub(crate) fn record(&self, node: NodeId, stage: Option<TlsStage>, needs_authorization: bool) {
         let mut by_node = self.by_node.lock();
         if let Some(stage) = stage {
-            by_node.insert(node, PeerStage { stage, is_current: true });
+            by_node.insert(node, PeerStage { stage, needs_authorization, is_current: true });
         } else if let Some(known) = by_node.get_mut(&node) {
             known.is_current = false;
         }

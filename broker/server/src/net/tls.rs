@@ -213,17 +213,16 @@ impl Files {
         })
     }
 
-    /// Returns the certificate's expiry in Unix seconds.
+    /// Returns the earliest expiry in the certificate's chain, in Unix seconds.
     fn expires_at(&self, contents: &Contents) -> Option<i64> {
         let chain = self.certificate.certificates(&contents.certificate).ok()?;
-        not_after(chain.first()?)
+        chain.iter().filter_map(|link| not_after(link)).min()
     }
 
     /// Returns why every client rejects the certificate at this time, if it does.
     fn outside_validity(&self, contents: &Contents) -> Option<TlsFileError> {
         let chain = self.certificate.certificates(&contents.certificate).ok()?;
-        let why = outside_validity(chain.first()?, UnixTime::now())?;
-        Some(self.certificate.unusable(why))
+        Some(self.certificate.unusable(outside_validity(&chain, UnixTime::now())?))
     }
 
     /// Fails if a certificate that is not valid now would replace one that is.

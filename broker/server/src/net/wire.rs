@@ -30,6 +30,11 @@ impl PlainOrTls {
         certified_node(stream.get_ref().1).map(Some)
     }
 
+    /// Whether the peer has presented a certificate, which the handshake has verified.
+    pub(super) fn has_certificate(&self) -> bool {
+        matches!(self, Self::Tls(stream) if stream.get_ref().1.peer_certificates().is_some())
+    }
+
     /// Returns the user in the peer's verified certificate.
     pub(crate) fn user(&self) -> Option<Arc<str>> {
         let Self::Tls(stream) = self else { return None };

@@ -90,7 +90,7 @@ async fn admit(
     context.service.quotas().take_connection_slot(&caller, &connection.slot)?;
     let wait_max = (admission == Admission::Session).then_some(SESSION_WAIT_MAX);
     context.service.quotas().throttle_request(&caller, wait_max).await?;
-    context.service.authorizer().check_authenticated(&caller)?;
+    authentication.admit(&caller, connection.is_stranger)?;
     context.service.monitoring().list_connection(&connection.listing, &caller, "gRPC");
     Ok(caller)
 }

@@ -293,11 +293,22 @@ impl Servers {
         let handlers = self.node_handlers(calls.into_handler(Routes::default()), in_flight);
         let sockets = accept_nodes(socket, self.limits(), self.tls.nodes, HTTP2);
         let limits = Http2Limits::for_nodes(self.service.config.limits.streams_per_connection);
-        let serve = |(caller, socket)| {
+        let serve = |(caller, socket): (crate::net::Caller, _)| {
             let (raft, handler) = (raft.clone(), handlers(caller, &socket));
             let (tasks, closing) = (self.service.tasks.clone(), self.closing.clone());
+            let cluster = Arc::clone(self.service.cluster());
             async move {
-                if let Some(socket) = raft.serve_if_link(caller, socket).await {
+                let is_plain = caller.node.is_none();
+                // HTTP/2 rejects each call, and so can say why.
+                let rest = if is_plain && cluster.check_plain_internal_call().is_err() {
+                    Some(socket)
+                } else {
+                    tokio::select! {
+                        rest = raft.serve_if_link(caller, socket) => rest,
+                        () = cluster.closed_to_plain_calls(), if is_plain => None,
+                    }
+                };
+                if let Some(socket) = rest {
                     let socket = peers::with_http2_keepalive(Box::new(socket), None);
                     serve::serve_one(limits, tasks, socket, handler, closing).await;
                 }

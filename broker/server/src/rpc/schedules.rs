@@ -71,7 +71,8 @@ async fn get(
     request: Request<v1::GetScheduleRequest>,
 ) -> Result<Response<v1::GetScheduleResponse>, Status> {
     let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    let found = context.service.schedules().get(&caller, &request.into_inner().id, timeout).await;
+    let v1::GetScheduleRequest { id, topic } = request.into_inner();
+    let found = context.service.schedules().get(&caller, &id, &topic, timeout).await;
     context.respond(found.map(|it| v1::GetScheduleResponse {
         decoded_value: it.decoded_value().map(str::to_owned),
         schedule: Some(it.schedule),

@@ -56,7 +56,7 @@ use highwater_wire::v1;
 use tokio::sync::watch;
 
 use self::access::AccessService;
-pub(crate) use self::access::permissions::{check_rule, to_rules};
+pub(crate) use self::access::permissions::to_rules;
 use self::audit::AuditWriter;
 use self::authentication::Authenticator;
 pub(crate) use self::authentication::credentials::TLS_REQUIRED;

@@ -52,7 +52,7 @@ impl Caller {
             parts.headers.get(client_id::HEADER).map(|it| client_id::decode(it.as_bytes()));
         let principal = principal.with_client_id(&sent_id.unwrap_or_default());
         // Reject anonymous callers even where the response would be empty, so that they log in.
-        web.service.authorizer().check_authenticated(&principal)?;
+        web.service.authentication().admit(&principal, connection.is_stranger)?;
         web.service.monitoring().list_connection(&connection.listing, &principal, "HTTP");
         web.service.quotas().throttle_request(&principal, None).await?;
         let in_flight = Arc::clone(&connection.in_flight);

@@ -36,14 +36,15 @@ const HEADERS: [(HeaderName, &str); 7] = [
 ];
 
 /// The host names that this node accepts in requests.
-pub(super) struct Hosts {
+#[derive(Clone)]
+pub(crate) struct Hosts {
     names: Vec<String>,
     accepts_any_address: bool,
 }
 
 impl Hosts {
     /// Accepts `names`, which must be lowercase, and the loopback names and addresses.
-    pub(super) fn new(names: Vec<String>) -> Self {
+    pub(crate) fn new(names: Vec<String>) -> Self {
         Self { names, accepts_any_address: false }
     }
 
@@ -52,7 +53,8 @@ impl Hosts {
         Self { accepts_any_address: true, ..self }
     }
 
-    fn accepts(&self, authority: &str) -> bool {
+    /// Whether a request for `authority` is meant for this node.
+    pub(crate) fn accepts(&self, authority: &str) -> bool {
         let Ok(authority) = authority.parse::<Authority>() else { return false };
         let host = authority.host().trim_start_matches('[').trim_end_matches([']', '.']);
         let host = host.to_ascii_lowercase();

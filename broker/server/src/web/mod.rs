@@ -35,7 +35,7 @@ use tokio::sync::{Semaphore, watch};
 use crate::config::{SCHEMA_LISTENER, WEB_LISTENER};
 use crate::net::{ByteBudget, Certificates, ConnectionLimits, accept_clients, serve_each};
 use crate::service::Service;
-use guard::Hosts;
+pub(crate) use guard::Hosts;
 use route::boxed;
 pub(crate) use route::get;
 pub(crate) use serve::{HTTP1, serve_http1};

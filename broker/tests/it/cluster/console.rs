@@ -122,7 +122,8 @@ async fn console_of_any_node_shows_rates_and_deletes_groups() {
     for index in 0..3 {
         commit("reports", 0).await;
         until("the deletion", || async {
-            let response = send_request(&nodes, index, "POST", "/groups/reports/delete", "").await;
+            let response =
+                send_request(&nodes, index, "POST", "/groups/reports/delete", "shown=:").await;
             // A change of coordinator may hide that an earlier attempt succeeded.
             response.starts_with("HTTP/1.1 303") || response.starts_with("HTTP/1.1 404")
         })

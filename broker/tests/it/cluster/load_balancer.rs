@@ -34,7 +34,7 @@ async fn poll_readiness(readiness: Readiness, index: usize, address: String) {
     loop {
         let response = async {
             let mut stream = TcpStream::connect(&address).await.ok()?;
-            stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: test\r\n\r\n").await.ok()?;
+            stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: localhost\r\n\r\n").await.ok()?;
             BufReader::new(stream).lines().next_line().await.ok()?
         };
         let is_ready = response.await.is_some_and(|line| line.starts_with("HTTP/1.1 200"));

@@ -77,6 +77,12 @@ impl Process {
         }
     }
 
+    /// Moves the client listener to another of this machine's addresses.
+    pub(crate) fn listen_on(&mut self, ip: std::net::IpAddr) {
+        self.client_address = self.client_address.replace("127.0.0.1", &ip.to_string());
+        self.flags[1] = format!("--listen={}", self.client_address);
+    }
+
     pub(crate) fn run(&mut self) {
         assert!(self.child.is_none(), "the node is already running");
         let log = File::options().create(true).append(true).open(&self.log).unwrap();
@@ -216,7 +222,7 @@ impl Drop for Process {
 
 async fn try_http_get(address: &str, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(address).await.ok()?;
-    let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.ok()?;
     let mut response = String::new();
     stream.read_to_string(&mut response).await.ok()?;

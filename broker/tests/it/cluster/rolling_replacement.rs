@@ -281,6 +281,62 @@ async fn rolling_upgrade_from_b7808c6e_loses_no_event() {
     upgrade_under_load("b7808c6e").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released binaries"]
+async fn exposed_cluster_stops_upgrading_at_its_first_node() {
+    let releases = std::env::var_os("HIGHWATER_RELEASES").expect("set HIGHWATER_RELEASES");
+    let address = crate::access::own_address().expect("this machine has only a loopback address");
+    let mut processes = Processes::prepare(&[], |_| Vec::new());
+    for node in &mut processes.nodes {
+        node.binary = Path::new(&releases).join("b7808c6e/broker");
+        node.listen_on(address);
+    }
+    processes.run_all().await;
+    let client = processes.client().await;
+    client.admin().create_topic(NewTopic::new(TOPIC).partitions(3)).await.unwrap();
+    let producer = client.producer(TOPIC).build();
+    let (done, first) = (AtomicBool::new(false), &mut processes.nodes[0]);
+    let publishing = async {
+        let mut acknowledged = Vec::new();
+        while !done.load(Ordering::Acquire) || acknowledged.len() < 200 {
+            let value = format!("event {}", acknowledged.len());
+            producer.send((value.clone(), value.clone())).await.unwrap().await.unwrap();
+            acknowledged.push(value);
+        }
+        acknowledged
+    };
+    let upgrading = async {
+        first.terminate();
+        first.wait_exit().await;
+        first.binary = PathBuf::from(BROKER);
+        first.run();
+        until("the log's advice", || async {
+            first.log_output().contains("this node is not ready")
+        })
+        .await;
+        assert!(first.http_response("/readyz?verbose").await.contains("waiting exposure"));
+        until("the report of health", || async {
+            let health = client.admin().check_health(None).await;
+            health.is_ok_and(|it| format!("{it:?}").contains("auth.anonymous"))
+        })
+        .await;
+        let alone = Client::builder()
+            .servers(&*first.client_address)
+            .connect_timeout(Duration::from_secs(1));
+        assert!(alone.connect().await.unwrap_err().to_string().contains("auth.anonymous"));
+
+        first.terminate();
+        first.wait_exit().await;
+        first.variables.push(("HIGHWATER__AUTH__ANONYMOUS", "accepted".into()));
+        first.run();
+        first.ready().await;
+        healthy(&client).await;
+        done.store(true, Ordering::Release);
+    };
+    let (acknowledged, ()) = tokio::join!(publishing, upgrading);
+    assert_stored_once(&client, &acknowledged).await;
+}
+
 /// Starts three nodes of `release`, and upgrades, downgrades and upgrades them one at a time while
 /// a client publishes. Transactions that the release lacks must wait for finalization.
 async fn upgrade_under_load(release: &str) {

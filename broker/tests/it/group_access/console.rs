@@ -34,7 +34,7 @@ async fn group_is_reset_and_deleted_only_by_users_who_may() {
     for (user, is_allowed) in [(&viewer, false), (&owner, true)] {
         let page = user.http("GET", "/groups/billing", "").await.1;
         assert_eq!(["/reset", "/delete"].map(|it| page.contains(it)), [is_allowed; 2], "{page}");
-        let code = user.http("POST", "/groups/billing/delete", "").await.0;
+        let code = user.http("POST", "/groups/billing/delete", "shown=:").await.0;
         assert_eq!(code, if is_allowed { 303 } else { 403 });
     }
 }

@@ -41,13 +41,12 @@ async fn connect(secured: &SecuredBroker, token: String) -> Client {
 async fn group_rules_match_nothing_and_are_reported_without_the_claim() {
     let provider = Provider::start().await;
     let secured = start_broker(&provider, false).await;
-    deny_guests(&secured).await;
     let member = connect(&secured, provider.member_token("eve", &["sales"])).await.admin();
     assert_eq!(member.get_topic("orders").await.unwrap_err().reason(), reason::NOT_ALLOWED);
     let guest = connect(&secured, provider.member_token("ada", &["guests"])).await.admin();
     guest.get_topic("orders").await.unwrap();
     let notices = guest.check_health(None).await.unwrap().notices;
-    let expected = "Group:guests, Group:sales match no client: auth.oidc.groups_claim is not set";
+    let expected = "Group:sales match no client: auth.oidc.groups_claim is not set";
     assert!(notices.iter().any(|notice| notice.contains(expected)), "{notices:?}");
 }
 
@@ -101,7 +100,7 @@ async fn deny_rule_for_a_group_ends_a_stream_and_the_audit_log_has_the_groups() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deny_rule_for_a_group_causes_warnings_unless_tokens_must_have_the_claim() {
+async fn token_without_the_claim_is_rejected_if_the_claim_is_required() {
     let provider = Provider::start().await;
     for is_required in [false, true] {
         let secured = SecuredBroker::start_with(|config| {
@@ -109,14 +108,7 @@ async fn deny_rule_for_a_group_causes_warnings_unless_tokens_must_have_the_claim
             config.oidc.require_groups_claim = is_required;
         })
         .await;
-        deny_guests(&secured).await;
-        let admin = secured.local.admin();
-        let warnings = admin.check_principals(&["Group:guests".to_owned()]).await.unwrap();
-        for texts in [warnings, admin.check_health(None).await.unwrap().notices] {
-            let warns =
-                texts.iter().any(|it| it.contains("evades the deny rules for Group:guests"));
-            assert_eq!(warns, !is_required, "{texts:?}");
-        }
+
         let mut conn = KafkaConnection::connect_to(&secured.broker).await;
         assert_eq!(conn.log_in_with_token(&provider.member_token("ada", &[])).await.0, 0);
         let code = conn.log_in_with_token(&provider.token("ada", 60)).await.0;

@@ -566,7 +566,7 @@ impl Call {
                 return Some(matches_allowed(response.code, 303, 403));
             }
             Self::ConsoleSetRetention => {
-                let form = "retention=2d&confirmed=delete";
+                let form = "retention=2d&confirmed=delete&shown=:";
                 let response = user.http("POST", &format!("{page}/retention"), form).await;
                 return Some(matches_allowed(response.code, 303, 403));
             }

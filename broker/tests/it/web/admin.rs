@@ -132,6 +132,7 @@ async fn exposed_listener_changes_topics_only_if_that_is_allowed() {
     for allow_changes in [false, true] {
         let site = WebBroker::start_with(|config| {
             config.web.listen = Some("0.0.0.0:0".into());
+            config.auth.accepts_anonymous = true;
             config.web.advertise = Some("localhost:7424".into());
             config.web_options.allow_changes = allow_changes;
         })

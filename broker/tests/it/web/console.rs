@@ -399,6 +399,7 @@ async fn every_response_has_security_headers() {
 async fn publicly_reachable_console_is_read_only() {
     let broker = TestBroker::start_with(|config| {
         config.web.listen = Some("0.0.0.0:0".into());
+        config.auth.accepts_anonymous = true;
         config.web.advertise = Some("localhost:7424".into());
     })
     .await;

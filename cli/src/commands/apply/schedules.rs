@@ -32,8 +32,11 @@ pub(super) async fn plan(
         let what = format!("schedule {id}");
         let (context, topic) = (manifest.context(&what), &entry.topic);
         let new = entry.to_schedule(id).map_err(|why| Failure::usage(why).context(&context))?;
-        let current = existing.remove(id);
-        if let Some(other) = current.as_ref().map(|it| it.topic()).filter(|it| it != topic) {
+        let current = existing.remove(&(id.clone(), topic.clone()));
+        // Adding it to a second topic would publish both.
+        if let Some((_, other)) =
+            existing.keys().find(|(other, _)| current.is_none() && other == id)
+        {
             let message = format!("its topic is '{other}', and cannot be changed to '{topic}'");
             return Err(Failure::usage(message)
                 .context(&manifest.key_context(&what, "topic"))
@@ -89,7 +92,8 @@ async fn compare_events(
     let readable = list_recurring(session, &client.admin(), filter.with_records()).await;
     match readable {
         Ok(listed) => {
-            Ok(EventChange::Replaces(listed.get(current.id()).and_then(Schedule::record)))
+            let readable = listed.values().find(|it| it.id() == current.id());
+            Ok(EventChange::Replaces(readable.and_then(Schedule::record)))
         }
         Err(failure) if failure.has_reason(reason::NOT_ALLOWED) => Ok(EventChange::Replaces(None)),
         Err(failure) => Err(failure),

@@ -18,12 +18,17 @@ pub(super) async fn add(
         return Ok(());
     }
     let readable = list_recurring(session, admin, ScheduleFilter::default().with_records()).await?;
-    for (id, schedule) in visible {
+    for (key, schedule) in visible {
+        let id = schedule.id();
         let omit = |why: &str| notice(&format!("warning: schedule '{id}' is omitted: {why}"));
-        match (schedule.error(), readable.get(&id).and_then(ScheduleEntry::of)) {
+        match (schedule.error(), readable.get(&key).and_then(ScheduleEntry::of)) {
             (Some(error), _) => omit(error),
             (None, None) => omit(&format!("reading it needs 'consume topic {}'", schedule.topic())),
-            (None, Some(entry)) => _ = manifest.schedules.insert(id, entry),
+            (None, Some(_)) if manifest.schedules.contains_key(id) => omit(&format!(
+                "a file holds one schedule for each ID, and topic '{}' has a second",
+                schedule.topic()
+            )),
+            (None, Some(entry)) => _ = manifest.schedules.insert(id.to_owned(), entry),
         }
     }
     Ok(())

@@ -1,12 +1,12 @@
 //! Sends GET requests to the registry that `schema import` reads, with retries.
 
 use std::cell::RefCell;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use highwater_client::plaintext;
 use highwater_schemas::confluent::{Transport, is_absent};
 use highwater_transport::http1::{self, Connection};
 use http::{HeaderValue, Request, StatusCode, Uri, header};
@@ -17,7 +17,6 @@ use tokio_rustls::TlsConnector;
 
 use crate::args::SchemaImport;
 use crate::failure::{Exit, Failure};
-use crate::output::notice;
 use crate::profile::read_secret;
 use crate::tls::connector;
 
@@ -86,9 +85,8 @@ impl Registry {
             return Err(invalid());
         }
         let authorization = authorization(arguments)?;
-        let is_local = host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
-        if authorization.is_some() && tls.is_none() && !is_local {
-            notice("warning: the credentials are sent unencrypted, because the URL is http://");
+        if authorization.is_some() && tls.is_none() {
+            plaintext::check_secret(authority.as_str()).map_err(Failure::usage)?;
         }
         Ok(Self {
             url: arguments.url.trim_end_matches('/').to_owned(),

@@ -36,14 +36,16 @@ fn schedules_are_restored_although_their_topic_now_rejects_them() {
 }
 
 #[test]
-fn id_of_another_topics_schedule_stops_a_restore_before_it_begins() {
+fn restore_keeps_another_topics_schedule_with_the_same_id() {
     let (cluster, target) = (start(), Cluster::start());
     let path = &backup_path(&cluster);
     cluster.run_ok(&["backup", "create", path]);
     target.run_ok(&["topic", "create", "other"]);
     schedule(&target, "other", "small", "x");
-    assert_exit(&target.cli(&["backup", "restore", path]), 1, "both have a schedule 'small'");
-    assert_eq!(topic_names(&target), ["other"]);
+    target.run_ok(&["backup", "restore", path]);
+    for topic in ["other", "later"] {
+        target.run_ok(&["schedule", "cancel", "small", "--topic", topic]);
+    }
 }
 
 #[test]

@@ -156,9 +156,12 @@ class Client:
         stored = self._transport.call(_RECUR, request).schedule
         return Schedule(stored.id, from_unix_ms(stored.at_ms))
 
-    def cancel_schedule(self, id: str) -> None:
-        """Cancels a schedule. Fails with `TOO_LATE` if its only event is already being published."""
-        request = pb.ScheduleServiceCancelRequest(id=id, request_id=_request_id())
+    def cancel_schedule(self, id: str, *, topic: str = "") -> None:
+        """Cancels a schedule. Fails with `TOO_LATE` if its only event is already being published.
+
+        Give the `topic` if several topics have a schedule with this ID.
+        """
+        request = pb.ScheduleServiceCancelRequest(id=id, topic=topic, request_id=_request_id())
         self._transport.call(_CANCEL, request)
 
     def read(

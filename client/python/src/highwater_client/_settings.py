@@ -1,5 +1,6 @@
 """A client's options, and their defaults from the environment."""
 
+import ipaddress
 import os
 import re
 import ssl
@@ -57,6 +58,18 @@ class Settings:
             self._key = _parse_key(Path(self._key_file).read_text())
         elif self._key:
             self._key = _parse_key(self._key)
+        self._accepts_plain_secrets = _variable("PLAIN_SECRETS") == "accepted"
+        for seed in self.seeds:
+            if not self.may_connect(seed):
+                raise ValueError(
+                    f"credentials are not sent to {seed} without TLS: use https://, or set "
+                    "HIGHWATER_PLAIN_SECRETS=accepted if the network encrypts the traffic"
+                )
+
+    def may_connect(self, address: str) -> bool:
+        """Returns False if the key would leave this machine unencrypted."""
+        is_plain_secret = self._key and not self.credentials
+        return not is_plain_secret or self._accepts_plain_secrets or _is_loopback(address)
 
     def headers(self) -> tuple[tuple[str, str], ...]:
         if self._key_file:
@@ -70,6 +83,14 @@ class Settings:
 def _variable(name: str) -> str | None:
     # Docker's --env-file keeps quotes.
     return os.environ.get(f"HIGHWATER_{name}", "").strip().strip("\"'") or None
+
+
+def _is_loopback(address: str) -> bool:
+    host = address.rpartition(":")[0].strip("[]")
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
 
 
 def _parse_key(text: str) -> str:

@@ -205,6 +205,7 @@ class Transport:
         with self._lock:
             self._cluster_id, self.feature_level = broker.cluster_id, broker.feature_level
             advertised = [it.address for it in metadata.nodes if it.address]
-            known = seeds + advertised if len(advertised) > 1 else seeds
+            usable = [it for it in advertised if self.settings.may_connect(it)]
+            known = seeds + usable if len(advertised) > 1 else seeds
             kept = [it for it in self._addresses if it in known]
             self._addresses = list(dict.fromkeys(kept + known))

@@ -20,6 +20,7 @@
     {{- with $backup.apiKeySecret }}
     - name: HIGHWATER_API_KEY
       valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: api-key, optional: true}}
+    {{- include "highwater.plainSecrets" $.root | nindent 4 }}
     {{- end }}
   {{- with $backup.secret }}
   envFrom:

@@ -53,6 +53,28 @@ nodes' actual modes, but a NetworkPolicy may hide the nodes from it.
 {{- end }}
 {{- end }}
 
+{{/* Fails unless the values decide who may connect. Otherwise no pod would become ready. */}}
+{{- define "highwater.checkAccess" -}}
+{{- $config := include "highwater.mergedConfig" . | fromJson }}
+{{- $hasCertificates := not (empty (get $config "tls.client_ca_file")) }}
+{{- if not (or (hasKey $config "auth.anonymous") (hasKey $config "auth.initial") $hasCertificates) }}
+{{- fail "choose who may connect: set config.auth.initial=on for authorization, or config.auth.anonymous=accepted to give everyone who can connect full access. See docs/guides/kubernetes.md" }}
+{{- end }}
+{{- $isOpenByChoice := eq (get $config "auth.anonymous") "accepted" }}
+{{- $hasTls := not (empty (get $config "tls.cert_file")) }}
+{{- /* Without that choice, a node refuses other machines until authorization is on. */}}
+{{- if and .Values.external.enabled (ne .Values.external.type "ClusterIP") (not $hasTls) (not $isOpenByChoice) }}
+{{- fail (printf "external.type=%s needs TLS: set tls.secret" .Values.external.type) }}
+{{- end }}
+{{- end }}
+
+{{/* The variable that lets a job send its key without TLS, if the nodes accept that, as a list item. */}}
+{{- define "highwater.plainSecrets" -}}
+{{- if eq (get (include "highwater.mergedConfig" . | fromJson) "auth.plain_secrets") "accepted" -}}
+- {name: HIGHWATER_PLAIN_SECRETS, value: accepted}
+{{- end }}
+{{- end }}
+
 {{/* The TLS mode between nodes, or "off". Takes a map of a node's variables. */}}
 {{- define "highwater.tlsStage" -}}
 {{- if .HIGHWATER__INTERNAL_TLS__CERT_FILE }}{{ .HIGHWATER__INTERNAL_TLS__MODE | default "require" }}{{ else }}off{{ end }}
@@ -83,44 +105,46 @@ serviceAccountName: {{ .Values.serviceAccount.name | quote }}
 
 {{/*
 The spec of a pod that waits for a healthy cluster. Takes `root`, and the nodes' `tls`: `enabled`,
-`secret` and `requireClientCertificates`. It first fails if a member is at one of the `dropped` addresses.
+`secret` and `requireClientCertificates`. It first fails if a member is at one of the `dropped`
+addresses. With `mayBeDown`, it passes if the Service has no ready pod, or does not exist yet.
 */}}
 {{- define "highwater.healthPod" -}}
-{{- $secret := and .tls.enabled ((.root.Values.upgradeCheck).tlsSecret | default .tls.secret) }}
-{{- $cli := dict "root" .root "tls" .tls "secret" $secret }}
-{{- include "highwater.checkPodSettings" .root }}
-{{- with .dropped }}
-initContainers:
-  - name: members
-    {{- include "highwater.checkContainer" (set $cli "command" (list "cluster" "members" (print "--none-at=" .))) | nindent 4 }}
+{{- $check := .root.Values.upgradeCheck | default dict }}
+{{- $secret := and .tls.enabled ($check.tlsSecret | default .tls.secret) }}
+{{- $steps := list }}
+{{- if .mayBeDown }}
+{{- /* A connection that only times out, with exit code 124, may be blocked by a NetworkPolicy. */}}
+{{- $steps = append $steps `server=${1##*[=/]}; timeout 5 bash -c ": </dev/tcp/${server/://}" || [ $? = 124 ] || exec echo "no node is ready: nothing to check"` }}
 {{- end }}
+{{- with .dropped }}
+{{- $steps = append $steps (printf `broker-cli "${@:1:$#-3}" cluster members --none-at=%s` .) }}
+{{- end }}
+{{- include "highwater.checkPodSettings" .root }}
 containers:
+  # One container, because Helm prints no log of an init container.
   - name: health
-    {{- include "highwater.checkContainer" (set $cli "command" (list "cluster" "health" "--wait")) | nindent 4 }}
+    {{- include "highwater.containerSettings" .root | nindent 4 }}
+    command: {{ list "bash" "-ec" (append $steps `exec broker-cli "$@"` | join "; ") "check" | toJson }}
+    args:
+      {{- include "highwater.connectionArgs" (dict "root" .root "tls" .tls "secret" $secret) | nindent 6 }}
+      - --timeout={{ $check.timeout | default "4m" }}
+      - cluster
+      - health
+      - --wait
+    {{- with $check.apiKeySecret }}
+    env:
+      - name: HIGHWATER_API_KEY
+        valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: api-key}}
+      {{- include "highwater.plainSecrets" $.root | nindent 6 }}
+    {{- end }}
+    resources: {{ include "highwater.checkResources" .root }}
+    {{- if $secret }}
+    volumeMounts:
+      - {name: tls, mountPath: /etc/highwater/tls, readOnly: true}
+    {{- end }}
 {{- with $secret }}
 volumes:
   - {name: tls, secret: {secretName: {{ . | quote }}, defaultMode: 0440}}
-{{- end }}
-{{- end }}
-
-{{/* A container that runs broker-cli. Takes the arguments of "highwater.connectionArgs", and `command`. */}}
-{{- define "highwater.checkContainer" -}}
-{{- $check := .root.Values.upgradeCheck | default dict }}
-{{- include "highwater.containerSettings" .root }}
-command: [broker-cli]
-args:
-  {{- include "highwater.connectionArgs" . | nindent 2 }}
-  - --timeout={{ $check.timeout | default "4m" }}
-  {{- toYaml .command | nindent 2 }}
-{{- with $check.apiKeySecret }}
-env:
-  - name: HIGHWATER_API_KEY
-    valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: api-key}}
-{{- end }}
-resources: {{ include "highwater.checkResources" .root }}
-{{- if .secret }}
-volumeMounts:
-  - {name: tls, mountPath: /etc/highwater/tls, readOnly: true}
 {{- end }}
 {{- end }}
 

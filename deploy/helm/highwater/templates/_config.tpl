@@ -103,6 +103,9 @@ remote.credentials: {{ .Values.remote.credentials | default "keys" }}
 {{- include "highwater.flatten" (dict "into" $config "prefix" "" "values" (include "highwater.config" . | fromYaml)) }}
 {{- include "highwater.flatten" (dict "into" $overrides "prefix" "" "values" .Values.config) }}
 {{- range $key, $value := $overrides }}{{ $_ := set $config $key $value }}{{ end }}
+{{- if ne (get $config "node.data_dir") "/var/lib/highwater" }}
+{{- fail "config cannot change node.data_dir: the volume is mounted at /var/lib/highwater" }}
+{{- end }}
 {{- toJson $config }}
 {{- end }}
 

@@ -1,3 +1,4 @@
+{{- include "highwater.checkAccess" . }}
 {{- $name := include "highwater.name" . }}
 apiVersion: apps/v1
 kind: StatefulSet

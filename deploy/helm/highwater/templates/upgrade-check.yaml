@@ -11,6 +11,7 @@
 {{- $guess := include "highwater.clientTls" . | fromJson }}
 {{- if (.Values.upgradeCheck).tlsSecret }}{{ $_ := set $guess "enabled" true }}{{ end }}
 {{- if (.Values.upgradeCheck).plaintext }}{{ $_ := set $guess "enabled" false }}{{ end }}
+{{- /* Argo CD hides the running release, and runs this hook before its first sync too. */}}
 # A rolling update deletes the last pod whether or not the others are up, and disruption budgets
 # only apply to evictions. This job fails the upgrade before anything changes unless all nodes are in sync.
 # It also fails an upgrade that would drop a member's pod.
@@ -29,5 +30,5 @@ spec:
   template:
     metadata:
       labels: {{- include "highwater.checkLabels" . | nindent 8 }}
-    spec: {{- include "highwater.healthPod" (dict "root" . "tls" ($running.tls | default $guess) "dropped" $dropped) | nindent 6 }}
+    spec: {{- include "highwater.healthPod" (dict "root" . "tls" ($running.tls | default $guess) "dropped" $dropped "mayBeDown" (empty $running.image)) | nindent 6 }}
 {{- end }}

@@ -2735,7 +2735,8 @@ pub mod call_schedule_coordinator_request {
         /// Cancels a schedule of the given topic.
         #[prost(message, tag = "3")]
         Cancel(super::super::super::v1::ScheduleServiceCancelRequest),
-        /// Returns the schedule with this ID, in any state.
+        /// Returns the schedules with this ID, in any state. From feature level 10, a NUL and a topic's
+        /// name may follow the ID.
         #[prost(string, tag = "4")]
         Get(::prost::alloc::string::String),
         /// Like `get`, with the record.
@@ -5726,6 +5727,9 @@ pub struct ReplicaState {
     /// new topic had taken this name. Feature level 9.
     #[prost(string, tag = "26")]
     pub successor_name: ::prost::alloc::string::String,
+    /// A user has deleted the records below this offset, so no file may keep them. Feature level 10.
+    #[prost(uint64, tag = "27")]
+    pub trimmed_to: u64,
 }
 /// Derived state after every entry up to `index`, as a file `checkpoint-INDEX`; with `members` and
 /// `log_start_offset` also the content of a snapshot. It can be rebuilt from an older one and the
@@ -5903,6 +5907,9 @@ pub struct AdvanceLogStart {
     /// First offset that stays readable.
     #[prost(uint64, tag = "1")]
     pub log_start_offset: u64,
+    /// Set if a user has requested this, and not retention. Feature level 10.
+    #[prost(bool, tag = "2")]
+    pub is_trim: bool,
 }
 /// Payload of an entry that changes a group's membership. It is wire-compatible with
 /// eraftpb.ConfChangeV2, because the raft crate parses proposed membership changes.

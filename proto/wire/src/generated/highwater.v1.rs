@@ -269,6 +269,8 @@ pub enum RightWord {
     Consume = 3,
     /// Create, change and delete the resource. On the cluster, this allows everything.
     Admin = 4,
+    /// Call the service that has a group's name, without serving it.
+    Ask = 5,
 }
 impl RightWord {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -282,6 +284,7 @@ impl RightWord {
             Self::Publish => "RIGHT_WORD_PUBLISH",
             Self::Consume => "RIGHT_WORD_CONSUME",
             Self::Admin => "RIGHT_WORD_ADMIN",
+            Self::Ask => "RIGHT_WORD_ASK",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -292,6 +295,7 @@ impl RightWord {
             "RIGHT_WORD_PUBLISH" => Some(Self::Publish),
             "RIGHT_WORD_CONSUME" => Some(Self::Consume),
             "RIGHT_WORD_ADMIN" => Some(Self::Admin),
+            "RIGHT_WORD_ASK" => Some(Self::Ask),
             _ => None,
         }
     }
@@ -5316,7 +5320,7 @@ pub struct ScheduleServiceCancelRequest {
     /// The schedule's ID.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// If set, the schedule must belong to this topic, which saves the broker a lookup.
+    /// The schedule's topic. Required if several topics to which the caller may publish have this ID.
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
     /// A random number that stays the same when the request is retried, so that the retry succeeds
@@ -8693,6 +8697,9 @@ pub struct GetScheduleRequest {
     /// The schedule's ID.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// The schedule's topic. Required if several topics that the caller may see have this ID.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
 }
 /// One schedule.
 #[derive(Clone, PartialEq, ::prost::Message)]

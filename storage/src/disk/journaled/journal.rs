@@ -107,7 +107,7 @@ impl State {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Half {
     file: Arc<dyn DiskFile>,
     id: HalfId,
@@ -116,6 +116,15 @@ struct Half {
     position: u64,
     /// A length of the file that a power loss cannot undo.
     durable_len: u64,
+    /// What the records of earlier generations have left in the file.
+    residue: Option<Residue>,
+}
+
+/// Invalid records, which still contain their events.
+#[derive(Clone, Copy, Debug)]
+struct Residue {
+    oldest_generation: u64,
+    end: u64,
 }
 
 impl Half {
@@ -123,11 +132,49 @@ impl Half {
     fn begin(file: Arc<dyn DiskFile>, generation: u64) -> io::Result<Self> {
         let id = HalfId::new(generation);
         record::begin(&*file, id)?;
-        Ok(Self { durable_len: file.len(), file, id, sequence: 0, position: FIRST_RECORD as u64 })
+        let position = FIRST_RECORD as u64;
+        Ok(Self { durable_len: file.len(), file, id, sequence: 0, position, residue: None })
     }
 
     fn is_empty(&self) -> bool {
         self.position == FIRST_RECORD as u64
+    }
+
+    /// Returns what the file will contain once its current records are invalid too.
+    fn all_records(&self) -> Option<Residue> {
+        let current = Residue { oldest_generation: self.id.generation, end: self.position };
+        match self.residue {
+            Some(older) => Some(Residue { end: older.end.max(current.end), ..older }),
+            None => (!self.is_empty()).then_some(current),
+        }
+    }
+
+    /// Whether the file contains bytes of `generation` or an earlier one.
+    fn holds(&self, generation: u64) -> bool {
+        self.all_records().is_some_and(|it| it.oldest_generation <= generation)
+    }
+
+    /// Overwrites the residue of an empty half. If the file system has no room for that, it stays.
+    fn erase(&mut self) -> io::Result<()> {
+        debug_assert!(self.is_empty());
+        if let Some(residue) = self.residue
+            && record::zero(&*self.file, self.position..residue.end).is_ok()
+        {
+            self.file.sync()?;
+            self.residue = None;
+        }
+        Ok(())
+    }
+
+    /// Overwrites what the records of a nearly full half have not, so that a busy journal forgets
+    /// its old generations without a further sync.
+    fn erase_tail(&mut self, bytes_max: u64) {
+        if let Some(residue) = self.residue
+            && residue.end <= self.position + bytes_max
+            && record::zero(&*self.file, self.position..residue.end).is_ok()
+        {
+            self.residue = None;
+        }
     }
 }
 
@@ -143,7 +190,12 @@ impl Journal {
         let begin = |name: &str, generation: u64| {
             let path = root.join(name);
             let file = open_or_create(disk, &path)?;
-            Half::begin(file, generation).io_context("write", &path)
+            let end = record::written_end(&*file).io_context("read", &path)?;
+            let mut half = Half::begin(file, generation).io_context("write", &path)?;
+            // The previous run may have stopped before it erased a deleted event.
+            half.residue = (end > half.position).then_some(Residue { oldest_generation: 0, end });
+            half.erase().io_context("sync", &path)?;
+            Ok::<_, StorageError>(half)
         };
         let [a, b] = FILE_NAMES;
         let halves = [begin(a, generation + 1)?, begin(b, generation + 2)?];
@@ -209,7 +261,7 @@ impl Journal {
                 return Ok(false);
             }
             if state.is_checkpointing || state.needs_checkpoint() {
-                self.checkpoint_inactive_half(&mut state, checkpoint)?;
+                self.checkpoint_inactive_half(&mut state, checkpoint, None)?;
             } else {
                 state.switch_halves();
                 self.changed.notify_all();
@@ -276,26 +328,44 @@ impl Journal {
     pub(super) fn checkpoint_if_full(&self, checkpoint: Checkpoint<'_>) -> io::Result<()> {
         let mut state = self.state.lock();
         match state.needs_checkpoint() {
-            true => self.checkpoint_inactive_half(&mut state, checkpoint),
+            true => self.checkpoint_inactive_half(&mut state, checkpoint, None),
             false => self.failure.check(),
         }
     }
 
     pub(super) fn checkpoint_all(&self, checkpoint: Checkpoint<'_>) -> io::Result<()> {
         let mut state = self.state.lock();
-        self.checkpoint_inactive_half(&mut state, checkpoint)?;
+        self.checkpoint_inactive_half(&mut state, checkpoint, None)?;
         if state.live_half().is_empty() {
             return Ok(());
         }
         state.switch_halves();
-        self.checkpoint_inactive_half(&mut state, checkpoint)
+        self.checkpoint_inactive_half(&mut state, checkpoint, None)
     }
 
-    /// Checkpoints the inactive half, or waits for the thread that is already doing so.
+    /// Returns the generation of the latest record.
+    pub(super) fn live_generation(&self) -> u64 {
+        self.state.lock().live_half().id.generation
+    }
+
+    /// Overwrites the records up to `generation`. Returns whether none of them remains.
+    pub(super) fn erase(&self, generation: u64, checkpoint: Checkpoint<'_>) -> io::Result<bool> {
+        let mut state = self.state.lock();
+        self.checkpoint_inactive_half(&mut state, checkpoint, Some(generation))?;
+        if state.live_half().holds(generation) {
+            state.switch_halves();
+            self.checkpoint_inactive_half(&mut state, checkpoint, Some(generation))?;
+        }
+        Ok(!state.halves.iter().any(|half| half.holds(generation)))
+    }
+
+    /// Checkpoints the inactive half, or waits for the thread that is already doing so. Erases it if
+    /// it holds records up to the generation `erased`.
     fn checkpoint_inactive_half(
         &self,
         state: &mut MutexGuard<'_, State>,
         checkpoint: Checkpoint<'_>,
+        erased: Option<u64>,
     ) -> io::Result<()> {
         while state.is_checkpointing {
             state.is_awaited = true;
@@ -303,19 +373,26 @@ impl Journal {
         }
         self.failure.check()?;
         let other = 1 - state.live;
-        if state.halves[other].is_empty() {
+        let must_erase = erased.is_some_and(|generation| state.halves[other].holds(generation));
+        if state.halves[other].is_empty() && !must_erase {
             return Ok(());
         }
         (state.is_checkpointing, state.is_awaited) = (true, false);
         // Higher than both halves' generations, so that replay applies newer bytes last.
-        let generation = state.live_half().id.generation + 1;
-        let file = Arc::clone(&state.halves[other].file);
+        let mut old = state.halves[other].clone();
+        let generation = state.live_half().id.generation.max(old.id.generation) + 1;
         let new_half = MutexGuard::unlocked(state, || {
             // Removed files need no sync.
             let files: Vec<_> = self.files.lock()[other].values().flatten().cloned().collect();
             checkpoint(&files)?;
             self.failure.check()?;
-            let half = self.failure.record(Half::begin(file, generation))?;
+            let mut half = self.failure.record(Half::begin(Arc::clone(&old.file), generation))?;
+            // Only now: under the old header, a gap in the records would count as corruption.
+            old.erase_tail(self.half_bytes / 4);
+            half.residue = old.all_records();
+            if must_erase {
+                self.failure.record(half.erase())?;
+            }
             // No files are added until the half is live again.
             self.files.lock()[other].clear();
             io::Result::Ok(half)

@@ -31,6 +31,8 @@ const HEADERS_AT: [usize; 2] = [0, 4096];
 pub(super) const FIRST_RECORD: usize = 8192;
 /// A half is created with `FIRST_RECORD` bytes, and grows to multiples of this size.
 pub(super) const STEP_BYTES: u64 = 1 << 20;
+/// No longer than the headers, so that a half without records is found to be empty.
+static ZEROES: [u8; FIRST_RECORD] = [0; FIRST_RECORD];
 const MAGIC: [u8; 8] = *b"HWAPPEND";
 const VERSION: u32 = 1;
 const RECORD_MAGIC: [u8; 4] = *b"HWap";
@@ -186,6 +188,27 @@ pub(super) fn write(
     let padding = end.next_multiple_of(PAGE.len() as u64).min(file.len()).saturating_sub(end);
     parts.push(&PAGE[..usize::try_from(padding).map_err(io::Error::other)?]);
     file.write_at(position, &parts)
+}
+
+/// Returns a position from which a half has only zeroes.
+pub(super) fn written_end(file: &dyn DiskFile) -> io::Result<u64> {
+    let mut end = file.len();
+    while end > 0 {
+        let start = end.saturating_sub(ZEROES.len() as u64);
+        let block = file.read(start, usize::try_from(end - start).unwrap_or(ZEROES.len()))?;
+        if block != ZEROES[..block.len()] {
+            break;
+        }
+        end = start;
+    }
+    Ok(end)
+}
+
+pub(super) fn zero(file: &dyn DiskFile, range: Range<u64>) -> io::Result<()> {
+    range.clone().step_by(ZEROES.len()).try_for_each(|position| {
+        let rest = usize::try_from(range.end - position).unwrap_or(usize::MAX);
+        file.write_at(position, &[&ZEROES[..rest.min(ZEROES.len())]])
+    })
 }
 
 /// Reads a half. Returns `Corrupt` if a record that had been durable is damaged.

@@ -27,6 +27,14 @@ pub(crate) fn cannot_create_replicas(node: NodeId, error: impl Display) -> Findi
 }
 
 impl Node {
+    /// Returns why this node refuses clients on other machines, while it does.
+    #[doc(hidden)]
+    pub fn exposure(&self) -> Option<&str> {
+        let why = self.inner.needs_authorization.as_deref()?;
+        (self.is_caught_up() && self.shared_view().access.state() != v1::AuthState::On)
+            .then_some(why)
+    }
+
     /// Returns why this node is not ready for clients.
     fn readiness_problems(&self) -> impl Iterator<Item = String> {
         let is_starting = !self.is_caught_up() || self.replicas_behind() != Some(0);
@@ -40,6 +48,7 @@ impl Node {
             .map(str::to_owned)
             .chain(self.unconfirmed_reason())
             .chain(self.inner.claim.reason())
+            .chain(self.exposure().map(str::to_owned))
     }
 
     /// Whether clients could not use a partition that this node leads. A load balancer does not

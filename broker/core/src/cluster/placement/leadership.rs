@@ -28,8 +28,8 @@ const ABDICATION_TRANSFERS_MAX: usize = 64;
 pub(crate) enum Abdication {
     FullDisk,
     StalledDisk,
-    /// It rejects clients, because its users and permissions may be stale.
-    Unconfirmed,
+    /// It rejects clients, because its permissions may be stale, or are not enforced.
+    RejectsClients,
     Maintenance,
     Removal,
     /// Some clients cannot use it. It keeps what no fitter replica can take.
@@ -50,7 +50,7 @@ impl Abdication {
         let able: Vec<NodeId> = voters.iter().copied().filter(|node| is_able(*node)).collect();
         let needed = match self {
             Self::FullDisk | Self::StalledDisk => voters.len() / 2 + 1,
-            Self::Unconfirmed | Self::Maintenance | Self::Removal | Self::Unfit => 1,
+            Self::RejectsClients | Self::Maintenance | Self::Removal | Self::Unfit => 1,
         };
         let storing = voters.iter().filter(|node| able.contains(node) || only_follows(**node));
         (!able.is_empty() && storing.count() >= needed).then(|| able[turn % able.len()])
@@ -109,8 +109,8 @@ impl Node {
             Some(Abdication::StalledDisk)
         } else if self.is_disk_full() {
             Some(Abdication::FullDisk)
-        } else if self.unconfirmed_reason().is_some() {
-            Some(Abdication::Unconfirmed)
+        } else if self.unconfirmed_reason().is_some() || self.exposure().is_some() {
+            Some(Abdication::RejectsClients)
         } else if self.is_in_maintenance(self.id()) {
             Some(Abdication::Maintenance)
         } else {

@@ -11,7 +11,7 @@ pub(crate) const ILLEGAL_CHARACTER_MESSAGE: &str =
     "only letters, digits, '.', '_' and '-' are allowed";
 
 /// Whether a byte is allowed in the name of a topic, service or instance.
-pub(crate) fn is_legal(byte: u8) -> bool {
+pub fn is_legal(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"._-".contains(&byte)
 }
 

@@ -5,6 +5,7 @@ use crate::cluster::node::Node;
 use crate::cluster::topic_config::{self, TopicConfig};
 use crate::cluster::view::TopicView;
 use crate::internal_topics::is_internal;
+use crate::replica::GainMin;
 use crate::replica::{CompactionTriggers, ConfirmedSettings, PartitionSettings, SettingsRequest};
 
 use tokio::sync::mpsc;
@@ -32,10 +33,14 @@ pub(crate) fn partition_settings(metadata: &Metadata, topic: &TopicView) -> Part
 impl Node {
     /// Passes what [`PartitionSettings`] cannot hold to a topic's replicas on this node.
     pub(crate) fn configure_replicas(&self, metadata: &Metadata, topic: &TopicView) {
+        let gain_min =
+            if topic.name == "__scheduled" { GainMin::AnyRecord } else { GainMin::Worthwhile };
         let triggers = CompactionTriggers {
             dirty_ratio_min: topic_config::dirty_ratio_min(&topic.config),
             lag_ms_max: topic_config::max_compaction_lag_ms(&topic.config),
-            measures_gain: is_internal(&topic.name) && TopicConfig::read(&topic.config).compact,
+            gain_min: (is_internal(&topic.name) && TopicConfig::read(&topic.config).compact)
+                .then_some(gain_min),
+            erases: false,
         };
         for replica in topic.partitions.iter().filter_map(|it| self.engine().get(it.group)) {
             replica.set_compaction_triggers(triggers);

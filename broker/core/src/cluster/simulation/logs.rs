@@ -99,7 +99,7 @@ fn abdication(world: &World, node: NodeId) -> Option<Abdication> {
     let reasons = [
         (machine.is_stalled, Abdication::StalledDisk),
         (machine.is_full(), Abdication::FullDisk),
-        (!world.is_confirmed(node), Abdication::Unconfirmed),
+        (!world.is_confirmed(node), Abdication::RejectsClients),
         (world.is_in_maintenance(node), Abdication::Maintenance),
         (world.is_leaving(node), Abdication::Removal),
     ];

@@ -17,6 +17,8 @@ pub(crate) fn offset_of(entry: &StoredEntry, record: CompactRecord<'_>) -> u64 {
 /// The state of one pass, which gets all entries except aborted batches, in order.
 pub(crate) struct Cleaner<'a> {
     pub(crate) map: &'a KeyMap,
+    /// Records below this offset are deleted, also within a batch.
+    pub(crate) start_offset: u64,
     /// Records at or after this offset are kept as they are.
     pub(crate) cleaned_to: u64,
     /// The record just before this offset is always kept, so that a consumer reading to the end
@@ -43,6 +45,7 @@ impl Cleaner<'_> {
         if let Some(marker) = MarkerEntry::of(&entry)? {
             return Ok(self.clean_marker(entry, marker));
         }
+        let Some(entry) = self.cut_to_start(entry)? else { return Ok(None) };
         let kept = self.clean_batch(entry, dropped)?;
         self.awaiting_marker.extend(kept.as_ref().and_then(transactional_producer));
         Ok(kept)
@@ -69,6 +72,27 @@ impl Cleaner<'_> {
         };
         self.next_horizon_ms = self.next_horizon_ms.min(horizon_ms);
         Some(entry)
+    }
+
+    /// Returns the batch without its deleted records, or `None` if none remain.
+    fn cut_to_start(&self, mut entry: StoredEntry) -> Result<Option<StoredEntry>, PassError> {
+        if entry.base_offset >= self.start_offset || is_loss(&entry.payload) {
+            return Ok(Some(entry));
+        }
+        let base_offset = entry.base_offset;
+        let failed = |source| PassError::Batch { base_offset, source };
+        let batch = BatchView::parse(entry.payload.clone()).map_err(failed)?;
+        let keep = |record: CompactRecord<'_>| offset_of(&entry, record) >= self.start_offset;
+        match batch.compact(keep, None).map_err(failed)? {
+            Compacted::Empty if batch.header().record_count > 0 => return Ok(None),
+            Compacted::Empty | Compacted::Unchanged => {}
+            Compacted::Rebuilt(bytes) => {
+                let rebuilt = BatchView::parse(bytes).map_err(failed)?;
+                entry.meta.max_timestamp_ms = rebuilt.header().max_timestamp_ms;
+                entry.payload = rebuilt.bytes().clone();
+            }
+        }
+        Ok(Some(entry))
     }
 
     /// Returns the batch without its obsolete records, or `None` if none remain.

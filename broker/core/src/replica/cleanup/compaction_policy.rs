@@ -19,13 +19,24 @@ pub(crate) struct CompactionTriggers {
     pub(crate) dirty_ratio_min: f64,
     /// The age of the oldest record that is not compacted yet, in milliseconds of append time.
     pub(crate) lag_ms_max: Option<i64>,
-    /// Whether sweeps measure how much a pass would free, and start one if that is enough.
-    pub(crate) measures_gain: bool,
+    /// What a pass must free, if sweeps measure that to start one.
+    pub(crate) gain_min: Option<GainMin>,
+    /// Whether to start a pass that only drops the records below the log start offset.
+    pub(crate) erases: bool,
+}
+
+/// The gain from which a sweep compacts a partition.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum GainMin {
+    /// Enough space to be worth the copy.
+    Worthwhile,
+    /// Any record, because the superseded ones are users' events.
+    AnyRecord,
 }
 
 impl Default for CompactionTriggers {
     fn default() -> Self {
-        Self { dirty_ratio_min: 0.5, lag_ms_max: None, measures_gain: false }
+        Self { dirty_ratio_min: 0.5, lag_ms_max: None, gain_min: None, erases: false }
     }
 }
 

@@ -16,7 +16,8 @@
 //! If the disk has no room for a whole copy, the pass installs its result one segment at a time.
 //!
 //! A partition keeps its compacted part when compaction is turned off. Passes then only drop what
-//! lies below the log start offset, because no other code can shorten that part.
+//! lies below the log start offset, because no other code can shorten that part. A trim within a
+//! segment starts such a pass in any topic, to erase the records that share a file with others.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -179,7 +180,9 @@ impl Compactor<'_> {
         let settings = *replica.shared.settings.lock();
         let reader = &replica.shared.reader;
         let was_compacted = reader.compacted.end_offset() > 0;
-        if !(settings.compact || was_compacted) || replica.quarantined().is_some() {
+        if !(settings.compact || was_compacted || triggers.erases)
+            || replica.quarantined().is_some()
+        {
             return Ok(());
         }
         if settings.retention_ms.is_some() {
@@ -199,7 +202,7 @@ impl Compactor<'_> {
         let if_due =
             |sealed| CompactionPlan::if_due(reader, sealed, &settings, triggers, view, now_ms);
         // Finding the limit takes a round trip, so check without it first.
-        let limit = if_due(sealed)?.and_then(|_| self.confirmed_limit(replica, &settings));
+        let limit = if_due(sealed)?.and_then(|plan| self.confirmed_limit(replica, &plan));
         let Some(limit) = limit else { return Ok(()) };
         // The log could not drop what a pass covers beyond this, and would send no snapshot meanwhile.
         let limit = limit.min(replica.shared.recent_keys_from.load(Ordering::Relaxed));
@@ -217,14 +220,11 @@ impl Compactor<'_> {
         }
     }
 
-    /// Returns the offset at which a pass must stop, or `None` if that is unknown or `settings` are
+    /// Returns the offset at which a pass must stop, or `None` if that is unknown or its settings are
     /// outdated.
-    fn confirmed_limit(
-        &self,
-        replica: &PartitionHandle,
-        settings: &PartitionSettings,
-    ) -> Option<u64> {
-        if !settings.compact {
+    fn confirmed_limit(&self, replica: &PartitionHandle, plan: &CompactionPlan<'_>) -> Option<u64> {
+        let settings = plan.settings;
+        if !plan.compacts {
             return Some(u64::MAX);
         }
         let source = &self.config.settings_source;
@@ -273,6 +273,8 @@ impl Compactor<'_> {
             report.removed_tombstones_end,
         );
         self.install(replica, plan, staged)?;
+        let erased_to = plan.view.local_start_offset.min(to);
+        replica.shared.erased_to.fetch_max(erased_to, Ordering::Relaxed);
         tracing::debug!(group = replica.shared.group, cleaned_to, ?report, "compacted");
         config.metrics.compacted(report.bytes_read, report.bytes_written, report.records_dropped);
         Ok(())
@@ -286,9 +288,7 @@ impl Compactor<'_> {
     ) -> Result<(), PassError> {
         // A pass can take minutes. New settings, a new queue or a seek may need what it dropped.
         let is_held = replica.replica_view().has_queues
-            && self
-                .confirmed_limit(replica, plan.settings)
-                .is_none_or(|it| it < plan.last_offset());
+            && self.confirmed_limit(replica, plan).is_none_or(|it| it < plan.last_offset());
         if is_held || *replica.shared.settings.lock() != *plan.settings {
             return Err(PassError::Outdated);
         }
@@ -341,6 +341,7 @@ impl Compactor<'_> {
         }
         let mut cleaner = Cleaner {
             map: &map,
+            start_offset: 0,
             cleaned_to: to,
             end_offset: to,
             // Expired tombstones start a pass by themselves.
@@ -412,6 +413,8 @@ pub(crate) struct CompactionPlan<'a> {
     /// Segments of the log that may be compacted.
     sealed: &'a [SegmentInfo],
     settings: &'a PartitionSettings,
+    /// Whether the pass drops superseded records, and not only deleted ones.
+    compacts: bool,
     /// The current end of the compacted part.
     end_offset: u64,
     cleaned_to: u64,
@@ -435,7 +438,7 @@ impl<'a> CompactionPlan<'a> {
         now_ms: i64,
     ) -> Result<Option<Self>, StorageError> {
         let manifest = reader.compacted.manifest();
-        if manifest.is_none() && !settings.compact {
+        if manifest.is_none() && !settings.compact && !triggers.erases {
             return Ok(None);
         }
         let end_offset = manifest.as_ref().map_or(0, |manifest| manifest.end.next_offset);
@@ -445,13 +448,19 @@ impl<'a> CompactionPlan<'a> {
         if view.stable_offset < end_offset {
             return Ok(None);
         }
-        let local_start = view.local_start_offset;
+        let (local_start, compacts) =
+            (view.local_start_offset, settings.compact && !triggers.erases);
         let is_eligible = |segment: &&SegmentInfo| {
             let lag_ms = settings.min_compaction_lag_ms;
             let is_old_enough =
                 lag_ms == 0 || now_ms.saturating_sub(segment.last_append_time_ms) >= lag_ms;
             let is_stable = segment.end_offset <= view.stable_offset;
-            segment.end_offset <= local_start || (settings.compact && is_old_enough && is_stable)
+            let is_wanted = if triggers.erases {
+                segment.base_offset < local_start
+            } else {
+                compacts && is_old_enough
+            };
+            segment.end_offset <= local_start || (is_wanted && is_stable)
         };
         // Skip segments that are already compacted and about to leave the log.
         let sealed = &sealed[sealed.partition_point(|segment| segment.end_offset <= end_offset)..];
@@ -459,6 +468,7 @@ impl<'a> CompactionPlan<'a> {
         let plan = Self {
             sealed,
             settings,
+            compacts,
             end_offset,
             cleaned_to,
             next_horizon_ms,
@@ -467,6 +477,11 @@ impl<'a> CompactionPlan<'a> {
             tombstones_from_ms: now_ms,
         };
 
+        if triggers.erases {
+            // Whole segments need no pass, unless a compacted part precedes them.
+            let is_needed = plan.last_offset() > local_start || manifest.is_some();
+            return Ok((is_needed && plan.last_offset() >= view.trimmed_to).then_some(plan));
+        }
         let compacted = manifest.iter().flat_map(|manifest| &manifest.segments);
         let segments = compacted
             .map(|segment| (segment.end_offset, segment.bytes))
@@ -535,7 +550,7 @@ impl<'a> CompactionPlan<'a> {
         let mut report = PassStats::default();
         // With compaction off, collect no keys of retained records. They stay after `cleaned_to`,
         // so a pass reads them if compaction is turned on again.
-        let last = match settings.compact {
+        let last = match self.compacts {
             true => self.last_offset(),
             false => self.cleaned_to.max(self.view.local_start_offset.min(self.last_offset())),
         };
@@ -558,11 +573,12 @@ impl<'a> CompactionPlan<'a> {
         let Some(end) = end else { return Err(log_replaced(reader)) };
         let mut cleaner = Cleaner {
             map: &map,
-            cleaned_to: if settings.compact { cleaned_to } else { 0 },
+            start_offset: self.view.local_start_offset,
+            cleaned_to: if self.compacts { cleaned_to } else { 0 },
             end_offset: end.next_offset,
             now_ms: self.now_ms,
             delete_horizon_ms: self.tombstones_from_ms.saturating_add(settings.delete_retention_ms),
-            next_horizon_ms: if settings.compact { i64::MAX } else { self.next_horizon_ms },
+            next_horizon_ms: if self.compacts { i64::MAX } else { self.next_horizon_ms },
             awaiting_marker: BTreeSet::new(),
             removed_tombstones_end: 0,
         };

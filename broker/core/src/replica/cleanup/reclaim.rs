@@ -4,13 +4,16 @@
 //! Both work only on sealed segments, and recycle files for appends that may never come. The
 //! compactor's thread therefore also *sweeps* all replicas: it seals active segments with obsolete
 //! contents, compacts internal topics by how much that would free, and removes unneeded spares.
+//! Sweeps also bound how long a deleted event stays on the disk (ADR 135).
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_storage::SegmentInfo;
 use tokio::sync::oneshot;
 
+use super::compaction_policy::GainMin;
 use super::compaction_policy::{CompactionTriggers, receive};
 use super::compactor::{Compactor, PassError};
 use crate::replica::handle::PartitionHandle;
@@ -31,6 +34,7 @@ const MEASURE_PAUSE_FACTOR: u32 = 10;
 #[derive(Clone, Copy, Default)]
 struct Observation {
     active: Option<SegmentInfo>,
+    trimmed_to: u64,
     /// A stable offset, and the bytes that compaction up to it would free.
     measured: Option<(u64, u64)>,
 }
@@ -61,14 +65,17 @@ impl Sweeper {
             let group = replica.shared.group;
             let mut seen = previous.get(&group).copied().unwrap_or_default();
             sweep.free_log(replica, seen.active);
-            let is_internal = replica.shared.compaction_triggers.lock().measures_gain;
-            if is_internal && may_measure {
-                match sweep.compact(replica, &mut seen) {
-                    Ok(()) => {}
-                    Err(PassError::Stopped) => return,
-                    Err(error) => tracing::warn!(group, %error, "compaction failed; will retry"),
-                }
+            let gain_min =
+                replica.shared.compaction_triggers.lock().gain_min.filter(|_| may_measure);
+            let outcome = sweep.erase_trimmed(replica, seen.trimmed_to).and_then(|()| {
+                gain_min.map_or(Ok(()), |gain_min| sweep.compact(replica, gain_min, &mut seen))
+            });
+            match outcome {
+                Ok(()) => {}
+                Err(PassError::Stopped) => return,
+                Err(error) => tracing::warn!(group, %error, "compaction failed; will retry"),
             }
+            seen.trimmed_to = replica.shared.view.borrow().trimmed_to;
             seen.active = replica.shared.reader.log.active_segment();
             self.observations.insert(group, seen);
         }
@@ -98,10 +105,41 @@ impl Sweep<'_, '_> {
         }
         let start = replica.local_start_offset();
         let has_obsolete = start > active.base_offset || (start > 0 && start == active.end_offset);
-        if has_obsolete && active.bytes >= GAIN_BYTES_MIN && (self.is_urgent || previous.is_some())
+        let is_deleted = active.base_offset < active.end_offset && active.end_offset <= start;
+        if (is_deleted || (has_obsolete && active.bytes >= GAIN_BYTES_MIN))
+            && (self.is_urgent || previous.is_some())
         {
             self.seal(replica);
         }
+    }
+
+    /// Rewrites the segment that still holds records from below `trimmed_to`, which the previous sweep
+    /// saw. By then, further trims of a busy partition have usually dropped that segment whole.
+    fn erase_trimmed(
+        &mut self,
+        replica: &PartitionHandle,
+        trimmed_to: u64,
+    ) -> Result<(), PassError> {
+        let reader = &replica.shared.reader;
+        if trimmed_to <= replica.shared.erased_to.load(Ordering::Relaxed)
+            || replica.remote_pointer().is_some()
+        {
+            return Ok(());
+        }
+        let compacted =
+            reader.compacted.manifest().and_then(|it| Some(it.segments.first()?.base_offset));
+        let stored_from = compacted.or_else(|| Some(reader.log.segments().first()?.base_offset));
+        if stored_from.is_none_or(|offset| offset >= trimmed_to) {
+            replica.shared.erased_to.fetch_max(trimmed_to, Ordering::Relaxed);
+            return Ok(());
+        }
+        if reader.log.active_segment().is_some_and(|it| it.base_offset < trimmed_to) {
+            self.seal(replica);
+        }
+        self.compactor.compact_if_due(
+            replica,
+            CompactionTriggers { erases: true, ..CompactionTriggers::default() },
+        )
     }
 
     /// Compacts a whole partition if that frees enough. The dirty ratio cannot tell: a few small
@@ -109,10 +147,16 @@ impl Sweep<'_, '_> {
     fn compact(
         &mut self,
         replica: &PartitionHandle,
+        gain_min: GainMin,
         seen: &mut Observation,
     ) -> Result<(), PassError> {
         let size_bytes = replica.shared.reader.size_bytes();
-        if size_bytes < GAIN_BYTES_MIN {
+        let gain_bytes_min = match gain_min {
+            GainMin::AnyRecord => 1,
+            GainMin::Worthwhile if self.is_urgent => GAIN_BYTES_MIN,
+            GainMin::Worthwhile => GAIN_BYTES_MIN.max(size_bytes / GAIN_DIVISOR),
+        };
+        if size_bytes < gain_bytes_min {
             return Ok(());
         }
         let view = *replica.shared.view.borrow();
@@ -125,8 +169,7 @@ impl Sweep<'_, '_> {
                 gain_bytes
             }
         };
-        let share = if self.is_urgent { 0 } else { size_bytes / GAIN_DIVISOR };
-        if gain_bytes < share.max(GAIN_BYTES_MIN) {
+        if gain_bytes < gain_bytes_min {
             seen.measured = Some((view.stable_offset, gain_bytes));
             return Ok(());
         }

@@ -263,9 +263,19 @@ impl Core {
             let mut checkpoint = self.with_members(checkpoint);
             copy_start_to_checkpoint(&self.state, &mut checkpoint);
             self.raw.mut_store().snapshot = checkpoint;
+            let base_offset =
+                |core: &Self| core.log.segments().first().map_or(0, |it| it.base_offset);
+            let is_trimmed = base_offset(self) < self.state.trimmed_to;
+            let mut dropped = self.shorten_log(|log| log.drop_before(&start));
+            // Only what has expired may wait to be overwritten. Compaction removes newer records.
+            if is_trimmed
+                || (self.compacted.end().is_some() && base_offset(self) > self.local_start_offset())
+            {
+                dropped.forbid_recycling();
+            }
             effects.discarded.push(DiscardedSegments {
                 files: self.files.clone(),
-                dropped: self.shorten_log(|log| log.drop_before(&start)),
+                dropped,
                 first_index: start.first_index(),
             });
         }

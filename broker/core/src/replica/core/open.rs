@@ -205,6 +205,7 @@ impl Core {
             remote_index: 0,
             conflict: None,
             successor_name: String::new(),
+            trimmed_to: 0,
         })?;
         Ok(())
     }

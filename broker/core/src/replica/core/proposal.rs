@@ -123,6 +123,8 @@ pub enum ProposalBody {
     Command(Bytes),
     /// Advances the log start offset. The response is the new offset, once applied.
     AdvanceLogStart(u64),
+    /// Like `AdvanceLogStart`, for a user. Every replica then erases the records from its files.
+    Trim(u64),
     /// Changes the membership. The response is sent once the change is applied.
     Members(MembersChange),
 }
@@ -138,7 +140,9 @@ impl ProposalBody {
             Self::Command(_) => EntryKind::Command,
             Self::MirrorAppend(_) | Self::MirrorStop => EntryKind::Mirror,
             Self::Remote(_) => EntryKind::Remote,
-            Self::AdvanceLogStart(_) | Self::MirrorTrim(_) => EntryKind::AdvanceLogStart,
+            Self::AdvanceLogStart(_) | Self::Trim(_) | Self::MirrorTrim(_) => {
+                EntryKind::AdvanceLogStart
+            }
             Self::Members(_) => EntryKind::Members,
         }
     }
@@ -170,6 +174,7 @@ impl ProposalBody {
             | Self::MirrorStop
             | Self::Command(_)
             | Self::AdvanceLogStart(_)
+            | Self::Trim(_)
             | Self::Members(_) => None,
         }
     }

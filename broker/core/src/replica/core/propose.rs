@@ -140,6 +140,7 @@ impl Core {
             ProposalBody::MirrorTrim(offset) => self.draft_mirror_trim(token, offset, draft),
             ProposalBody::Remote(change) => self.draft_remote(token, &change, draft, effects),
             ProposalBody::AdvanceLogStart(offset) => self.draft_log_start(token, offset, draft),
+            ProposalBody::Trim(offset) => self.draft_trim(token, offset, draft),
             ProposalBody::Members(change) => self.draft_members(token, &change, draft),
         }
     }

@@ -483,7 +483,7 @@ impl Core {
         match (kind, &mut self.machine) {
             (Some(EntryKind::AdvanceLogStart), _) => {
                 let advance = AdvanceLogStart::decode(entry.data.clone()).unwrap_or_default();
-                self.advance_log_start(advance.log_start_offset, entry.index, effects);
+                self.advance_log_start(advance, entry.index, effects);
                 let start = self.state.log_start_offset;
                 self.waiters.respond_applied(entry.index, CoreResponse::LogStart(start), effects);
             }
@@ -509,9 +509,13 @@ impl Core {
     }
 
     /// Applies a new log start offset. Segments below it are removed only after it is durable.
-    fn advance_log_start(&mut self, offset: u64, index: u64, effects: &mut Effects) {
+    fn advance_log_start(&mut self, advance: AdvanceLogStart, index: u64, effects: &mut Effects) {
         let end = self.log.reader().end_offset(index).unwrap_or(self.high_watermark);
-        self.state.log_start_offset = self.state.log_start_offset.max(offset.min(end));
+        let offset = advance.log_start_offset.min(end);
+        self.state.log_start_offset = self.state.log_start_offset.max(offset);
+        if advance.is_trim {
+            self.state.trimmed_to = self.state.trimmed_to.max(offset);
+        }
         self.state.applied_index = index;
         self.state_unsaved = true;
         // A failure is harmless: the entry is in the log, and the next retention check retries.

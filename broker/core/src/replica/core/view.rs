@@ -26,6 +26,8 @@ pub struct ReplicaView {
     /// The first offset that is read from the local log. Those from `log_start_offset` up to it are
     /// in the remote store.
     pub local_start_offset: u64,
+    /// A user has deleted the records below this offset.
+    pub(crate) trimmed_to: u64,
     /// The first offset of the oldest transaction without a committed marker, or else the high
     /// watermark. Never below `log_start_offset`.
     pub stable_offset: u64,
@@ -83,6 +85,8 @@ impl Core {
                 None => self.state.log_start_offset,
                 Some(_) => self.local_start_offset().min(self.high_watermark),
             },
+            // A snapshot or a recovery can move the log start back.
+            trimmed_to: self.state.trimmed_to.min(self.state.log_start_offset),
             stable_offset: self.stable_offset(),
             high_watermark: self.high_watermark,
             log_end_offset,

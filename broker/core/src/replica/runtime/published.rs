@@ -40,6 +40,8 @@ pub struct SharedState {
     pub(crate) compaction_triggers: RankedLock<Mutex<CompactionTriggers>>,
     /// The greatest offset up to which a stepwise compaction has read keys since the replica opened.
     pub(crate) superseding_end: AtomicU64,
+    /// No file holds a record below this offset, as far as this run knows.
+    pub(crate) erased_to: AtomicU64,
     /// The first offset from which the log yields its recent idempotency keys, as of the last
     /// retention check.
     pub(crate) recent_keys_from: AtomicU64,

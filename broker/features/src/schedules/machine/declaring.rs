@@ -31,7 +31,8 @@ impl Machine {
             validate_only,
         } = request.unwrap_or_default();
         self.check_ready_to_store(metadata_index)?;
-        let (found, state) = (self.find(&id)?, ScheduleState::Scheduled.into());
+        let ((found, is_qualified), state) =
+            (self.find(&id, &topic)?, ScheduleState::Scheduled.into());
         let mut schedule =
             v1::Schedule { id, topic, partition, state, record, ..Default::default() };
         let contents = contents_of(&schedule, recurrence.clone());
@@ -68,7 +69,8 @@ impl Machine {
             .unwrap_or_default();
         fingerprints.insert(request_id, fingerprint);
         let (request_ids, recurring) = (remember(request_ids, request_id), Some(recurring));
-        let entry = Entry { schedule, topic_id, request_ids, fingerprints, user, recurring };
+        let entry =
+            Entry { schedule, topic_id, request_ids, fingerprints, user, recurring, is_qualified };
         let timer =
             if validate_only { Timer::MIN } else { self.replace(found.as_ref(), entry.clone())? };
         Ok(Response { changed: true, ..self.respond_with(&Found { timer, entry }, None) })

@@ -1,5 +1,6 @@
 //! Creates, cancels and lists schedules. A request that fails changes nothing.
 
+use highwater_wire::feature_level::SCHEDULE_IDS_BY_TOPIC;
 use highwater_wire::internal::call_schedule_coordinator_request::Request;
 use highwater_wire::internal::{
     CallScheduleCoordinatorResponse as Response, CreateSchedules, ListSchedules,
@@ -14,6 +15,7 @@ use super::recurring::status;
 use crate::error::{BrokerError, CapacityLimit, ConditionError};
 use crate::schedules::index::Timer;
 use crate::schedules::store::Entry;
+use crate::schedules::store::{QUALIFIER, qualified_name};
 use crate::schedules::validation::{due_at_ms, invalid};
 
 /// The number of requests remembered for each ID, whose late repetitions have no effect.
@@ -39,13 +41,12 @@ impl Machine {
         let schedules = match request {
             Request::Create(create) => self.create(create)?,
             Request::Cancel(cancel) => vec![self.cancel(&cancel)?],
-            Request::Read(id) => {
-                let found = self.find(&id)?.ok_or(BrokerError::UnknownSchedule { id })?;
+            Request::Read(name) => {
+                let found = self.select(&name)?.swap_remove(0);
                 return Ok(self.respond_with(&found, found.entry.schedule.record.clone()));
             }
-            Request::Get(id) => {
-                let found = self.find(&id)?.ok_or(BrokerError::UnknownSchedule { id })?;
-                vec![self.describe(&found)]
+            Request::Get(name) => {
+                self.select(&name)?.iter().map(|found| self.describe(found)).collect()
             }
             Request::Declare(declare) => return self.declare(declare),
             Request::List(list) => return self.list(list),
@@ -53,8 +54,51 @@ impl Machine {
         Ok(Response { schedules, ..Response::default() })
     }
 
-    pub(super) fn find(&mut self, id: &str) -> Result<Option<Found>, BrokerError> {
-        let Some(timer) = self.store.index.get(id.as_bytes()) else { return Ok(None) };
+    /// Returns the schedules that an ID or a qualified name selects: at least one.
+    fn select(&mut self, name: &str) -> Result<Vec<Found>, BrokerError> {
+        let (id, topic) =
+            name.split_once(QUALIFIER).map_or((name, None), |(id, topic)| (id, Some(topic)));
+        let mut selected = Vec::new();
+        if let Some(topic) = topic {
+            selected.extend(self.find(id, topic)?.0);
+        } else {
+            for timer in Vec::from_iter(self.store.index.candidates(id)) {
+                let entry = self.store.read(timer)?;
+                selected.extend((entry.schedule.id == id).then_some(Found { timer, entry }));
+            }
+        }
+        if selected.is_empty() {
+            Err(BrokerError::UnknownSchedule { id: id.to_owned() })
+        } else {
+            Ok(selected)
+        }
+    }
+
+    /// Returns the schedule that an ID means for `topic`, and whether its key is, or must be, qualified.
+    /// Below [`SCHEDULE_IDS_BY_TOPIC`], that can be the schedule of another topic.
+    pub(super) fn find(
+        &mut self,
+        id: &str,
+        topic: &str,
+    ) -> Result<(Option<Found>, bool), BrokerError> {
+        if self.store.index.candidates(id).next().is_none() {
+            return Ok((None, false));
+        }
+        if let Some(found) = self.read_key(&qualified_name(id, topic), id)? {
+            check_same_topic(&found, topic)?;
+            return Ok((Some(found), true));
+        }
+        let found = self.read_key(id, id)?;
+        let is_taken = found.as_ref().is_some_and(|it| it.entry.schedule.topic != topic);
+        Ok(if is_taken && self.view.feature_level >= SCHEDULE_IDS_BY_TOPIC {
+            (None, true)
+        } else {
+            (found, false)
+        })
+    }
+
+    fn read_key(&mut self, key: &str, id: &str) -> Result<Option<Found>, BrokerError> {
+        let Some(timer) = self.store.index.get(key.as_bytes()) else { return Ok(None) };
         let entry = self.store.read(timer)?;
         if entry.schedule.id != id {
             return Err(invalid("id", "has the same hash as another schedule's; choose another"));
@@ -116,7 +160,7 @@ impl Machine {
         };
         let (mut checked, mut added) = (Vec::with_capacity(schedules.len()), 0);
         for new in schedules {
-            let found = self.find(&new.id)?;
+            let (found, is_qualified) = self.find(&new.id, &topic)?;
             let at_ms = match &found {
                 Some(found) if is_retry(found) => {
                     let original = found.entry.fingerprints.get(&request_id);
@@ -130,13 +174,13 @@ impl Machine {
                     self.due_at_ms(new.time)?
                 }
             };
-            checked.push((new, at_ms, found));
+            checked.push((new, at_ms, found, is_qualified));
         }
         self.check_capacity(added)?;
 
         self.orphans.watch(&topic_id, &topic);
         let mut created = Vec::with_capacity(checked.len());
-        for (v1::NewSchedule { id, partition, record, .. }, at_ms, found) in checked {
+        for (v1::NewSchedule { id, partition, record, .. }, at_ms, found, is_qualified) in checked {
             let (earlier_requests, mut fingerprints) = match found {
                 Some(found) if is_retry(&found) => {
                     created.push(self.describe(&found));
@@ -159,6 +203,7 @@ impl Machine {
                 fingerprints,
                 user: user.clone(),
                 recurring: None,
+                is_qualified,
             };
             let timer = self.put(entry.clone());
             self.route_if_passed(timer, entry);
@@ -213,7 +258,7 @@ impl Machine {
         request: &v1::ScheduleServiceCancelRequest,
     ) -> Result<v1::Schedule, BrokerError> {
         let unknown = || BrokerError::UnknownSchedule { id: request.id.clone() };
-        let found = self.find(&request.id)?;
+        let (found, _) = self.find(&request.id, &request.topic)?;
         let found = found.filter(|it| it.entry.schedule.topic == request.topic);
         let mut found = found.ok_or_else(unknown)?;
         // Inverted, in case the client has reused the ID of the request that created the schedule.
@@ -285,6 +330,13 @@ impl Machine {
                 schedule.state() == ScheduleState::Publishing && self.is_orphan(&found.entry);
             if is_selected && !(is_orphan && filter.include_records) {
                 let status = status(&found.entry, schedule.state());
+                // The response finds a status by its ID, which two topics may share.
+                if response.recurring.contains_key(&schedule.id)
+                    || (status.is_some()
+                        && response.schedules.iter().any(|it| it.id == schedule.id))
+                {
+                    return Ok(response);
+                }
                 schedule.record = found.entry.schedule.record.filter(|_| filter.include_records);
                 bytes += schedule.encoded_len();
                 if bytes > LIST_BYTES_MAX && !response.schedules.is_empty() {

@@ -281,9 +281,8 @@ impl NodeService {
         request.member =
             request.member.filter(|it| check_node(certificate_node, it.node_id).is_ok());
         let mut response = Response::new(self.node().founding_state(&request));
-        let stage = self.service().config.tls_stage();
-        let view = self.node().shared_view();
-        probe::insert_report(response.metadata_mut(), stage, &view, self.copy_guard.instance);
+        let (config, view) = (&self.service().config, self.node().shared_view());
+        probe::insert_report(response.metadata_mut(), config, &view, self.copy_guard.instance);
         Ok(response)
     }
 
@@ -299,6 +298,9 @@ impl NodeService {
         if let Err(why) = check_node(certificate_node, requested_id) {
             let field = "node id".to_owned();
             return respond(Err(BrokerError::InvalidArgument { field, why }));
+        }
+        if certificate_node.is_none() {
+            respond(self.service().cluster().check_plain_join(requested_id))?;
         }
         respond(self.node().join_cluster(join).await)
     }

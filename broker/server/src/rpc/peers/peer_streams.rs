@@ -274,7 +274,9 @@ impl Connection {
         let probed = self.dialer.probe(&self.address, Some(self.node)).await;
         let stage =
             probed.as_ref().map_or_else(ProbeError::stage, |(_, report)| Some(report.stage));
-        self.stages.record(self.node, stage);
+        let needs_authorization =
+            probed.as_ref().is_ok_and(|(_, report)| report.needs_authorization);
+        self.stages.record(self.node, stage, needs_authorization);
         match stage.and_then(|peer| self.dialer.stage().mismatch("this node", peer, "the peer")) {
             Some(why) => Err(why),
             None => probed.map_err(|error| error.to_string()),

@@ -55,7 +55,8 @@ impl<'a> Preflight<'a> {
         self.check_feature_level()?;
         self.check_node_id()?;
         self.check_authorization()?;
-        let mut warnings = Vec::new();
+        self.check_client_tls()?;
+        let mut warnings = Vec::from_iter(self.check_exposure()?);
         for (address, outcome) in self.peers() {
             self.check_connection(address, outcome)?;
             if let Err(why) = outcome {
@@ -77,6 +78,29 @@ impl<'a> Preflight<'a> {
             }),
             _ => Ok(()),
         }
+    }
+
+    /// Fails if the node would refuse its clients. Returns a warning if no running node tells whether
+    /// authorization is on.
+    fn check_exposure(&self) -> Result<Option<String>, StartError> {
+        let Some(why) = self.config.needs_authorization() else { return Ok(None) };
+        match self.reports().map(|report| report.is_auth_on).max() {
+            Some(true) => Ok(None),
+            Some(false) => Err(StartError::Config { key: "auth.anonymous", why }),
+            None => {
+                Ok(Some("cannot check that authorization is on, which this node needs".to_owned()))
+            }
+        }
+    }
+
+    /// Fails if clients could no longer log in, because the node would lose their TLS.
+    fn check_client_tls(&self) -> Result<(), StartError> {
+        let needs_tls = self.reports().any(|report| report.is_auth_on && report.has_client_tls);
+        if needs_tls && self.config.rejects_remote_secrets() {
+            let why = "is not set, but authorization is on, and clients cannot log in without TLS; keep it, or set auth.plain_secrets = \"accepted\"";
+            return Err(StartError::Config { key: "tls.cert_file", why: why.to_owned() });
+        }
+        Ok(())
     }
 
     fn check_node_id(&self) -> Result<(), StartError> {

@@ -20,12 +20,17 @@ use super::dial::Dialer;
 use super::failures::{format_with_causes, tls_error, was_not_sent};
 use super::node_methods;
 use crate::cluster::{NodeId, SharedView};
+use crate::config::Config;
 use crate::config::TlsStage;
 
 const TLS_STAGE: &str = "highwater-internal-tls";
 const CLUSTER_LEVEL: &str = "highwater-cluster-feature-level";
 /// Present while authorization is on.
 const AUTH_ON: &str = "highwater-auth-on";
+/// Present if the node is ready only while authorization is on.
+const NEEDS_AUTH: &str = "highwater-needs-auth";
+/// Present if the node has a certificate for its clients.
+const CLIENT_TLS: &str = "highwater-client-tls";
 const INSTANCE: &str = "highwater-instance";
 /// Present if the node accepts [links](super::link).
 const LINKS: &str = "highwater-links";
@@ -39,6 +44,8 @@ pub(super) struct PeerReport {
     pub(super) stage: TlsStage,
     pub(super) cluster_level: Option<u32>,
     pub(super) is_auth_on: bool,
+    pub(super) needs_authorization: bool,
+    pub(super) has_client_tls: bool,
     pub(super) members: Vec<NodeImage>,
     /// The node itself.
     pub(super) member: FoundingMember,
@@ -86,16 +93,21 @@ impl ProbeError {
 /// Adds this node's report to a response.
 pub(super) fn insert_report(
     metadata: &mut MetadataMap,
-    stage: TlsStage,
+    config: &Config,
     view: &SharedView,
     instance: u64,
 ) {
     metadata.insert(INSTANCE, instance.into());
     metadata.insert(LINKS, MetadataValue::from_static("1"));
-    metadata.insert(TLS_STAGE, MetadataValue::from_static(stage.name()));
+    metadata.insert(TLS_STAGE, MetadataValue::from_static(config.tls_stage().name()));
     metadata.insert(CLUSTER_LEVEL, view.feature_level.into());
-    if view.access.state() == AuthState::On {
-        metadata.insert(AUTH_ON, MetadataValue::from_static("true"));
+    let flags = [
+        (AUTH_ON, view.access.state() == AuthState::On),
+        (NEEDS_AUTH, config.needs_authorization().is_some()),
+        (CLIENT_TLS, config.tls.cert_file.is_some()),
+    ];
+    for (name, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
+        metadata.insert(name, MetadataValue::from_static("true"));
     }
 }
 
@@ -148,6 +160,8 @@ impl Dialer {
             stage: header(TLS_STAGE).and_then(TlsStage::from_name).unwrap_or(implied),
             cluster_level: header(CLUSTER_LEVEL).and_then(|text| text.parse().ok()),
             is_auth_on: header(AUTH_ON).is_some(),
+            needs_authorization: header(NEEDS_AUTH).is_some(),
+            has_client_tls: header(CLIENT_TLS).is_some(),
             accepts_links: header(LINKS).is_some(),
             members: state.nodes,
             member: state.member.unwrap_or_default(),

@@ -106,7 +106,7 @@ impl AccessService {
                 format!("at most {CHECKS_MAX} are allowed per call"),
             ));
         }
-        Ok(self.authorizer.rule_warnings(principals.iter().map(String::as_str)))
+        Ok(self.authorizer.unmatched_warnings(principals.iter().map(String::as_str)))
     }
 
     /// Returns the users and rules once this node has applied every acknowledged change. An export

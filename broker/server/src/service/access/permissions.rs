@@ -37,6 +37,7 @@ impl AccessService {
         let rules = rules_of_change(&grantee, right)?;
         let formatted = rights::format_permission(right);
         if !is_withdrawn {
+            self.authorizer.check_effective(&rules.rules)?;
             node.edit_access(Edit::AddRules(rules)).await?;
             self.log_ineffective(std::iter::once(grantee.as_str()));
             self.authorizer.audit_change(principal, grantee, format!("may {formatted}"));
@@ -73,7 +74,7 @@ impl AccessService {
         rules: Vec<RightImage>,
     ) -> Result<(), BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
-        rules.iter().try_for_each(check_rule)?;
+        rules.iter().try_for_each(|rule| self.check_new_rule(rule))?;
         if !rules.is_empty() {
             node.edit_access(Edit::AddRules(Rules { rules: rules.clone() })).await?;
         }
@@ -82,9 +83,15 @@ impl AccessService {
         Ok(())
     }
 
+    /// Fails if a rule is malformed, or would have no effect.
+    pub(crate) fn check_new_rule(&self, rule: &RightImage) -> Result<(), BrokerError> {
+        check_rule(rule)?;
+        self.authorizer.check_effective(std::slice::from_ref(rule))
+    }
+
     /// Warns of new rules that may have no effect. Kafka's response has no field for a warning.
-    fn log_ineffective<'a>(&self, principals: impl Iterator<Item = &'a str> + Clone) {
-        for warning in self.authorizer.rule_warnings(principals) {
+    fn log_ineffective<'a>(&self, principals: impl Iterator<Item = &'a str>) {
+        for warning in self.authorizer.unmatched_warnings(principals) {
             tracing::warn!("{warning}");
         }
     }
@@ -216,7 +223,7 @@ pub(in crate::service) fn rules_of_change(
 }
 
 /// Validates a new rule as Kafka does.
-pub(crate) fn check_rule(rule: &RightImage) -> Result<(), BrokerError> {
+pub(in crate::service) fn check_rule(rule: &RightImage) -> Result<(), BrokerError> {
     let principal = rule.principal.split_once(':');
     let why = if !RESOURCE_TYPES.contains(&rule.kind) && !rights::is_native_type(rule.kind) {
         format!("{} is not a valid resource type", rule.kind)
@@ -245,17 +252,18 @@ pub(super) fn validated_rules(
     if rules.is_empty() {
         return invalid_permission();
     }
-    if right.kind() != v1::ResourceKind::Cluster && right.name.is_empty() {
-        return Err(invalid("right", "specify a name, or '*' for all"));
+    match (right.kind() == v1::ResourceKind::Cluster, right.name.is_empty()) {
+        (false, true) => Err(invalid("right", "specify a name, or '*' for all")),
+        (true, false) => Err(invalid("right", "a permission on the cluster takes no name")),
+        _ => Ok(rules),
     }
-    Ok(rules)
 }
 
 fn invalid_permission<T>() -> Result<T, BrokerError> {
     Err(invalid(
         "right",
         "is not a valid combination: a topic or a subject supports see, publish, consume and admin; \
-         a group or a queue supports see, consume and admin; \
+         a group supports see, ask, consume and admin; a queue supports see, consume and admin; \
          a transaction supports see, publish and admin; the cluster supports see and admin",
     ))
 }

@@ -63,7 +63,7 @@ pub(in crate::service) fn validated_user_rules(
 }
 
 impl AccessService {
-    /// Turns authorization on or off. It cannot be on while the internal port would bypass it.
+    /// Turns authorization on or off, if the nodes' listeners allow that.
     pub(crate) async fn set_auth(
         &self,
         principal: &Principal,
@@ -71,9 +71,7 @@ impl AccessService {
     ) -> Result<(), BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let state_name = auth_state_name(state)?;
-        if state == AuthState::On {
-            self.cluster.check_internal_ports_secured().await?;
-        }
+        self.cluster.check_auth_state(state).await?;
         node.edit_access(Edit::SetState(state.into())).await?;
         self.authorizer.audit_change(
             principal,
@@ -92,6 +90,7 @@ impl AccessService {
     ) -> Result<(), BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let rules = validated_user_rules(&request)?;
+        self.authorizer.check_effective(&rules)?;
         let v1::PutUserRequest { name, password, rights, is_new } = request;
         let has_password = !password.is_empty();
         let must_exist = if is_new {

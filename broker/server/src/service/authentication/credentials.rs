@@ -8,9 +8,9 @@ use super::Authenticator;
 use super::passwords::WRONG_PASSWORD;
 use crate::access::tokens::Identity;
 use crate::access::{AuthMethod, Principal, secrets};
+use crate::config::ANONYMOUS_REMEDIES;
 use crate::error::BrokerError;
 use crate::net::Connection;
-use crate::service::authorizer::principals::GROUPS_UNREAD;
 
 impl Authenticator {
     /// Authenticates a gRPC or HTTP request by its connection and its `Authorization` header.
@@ -90,6 +90,33 @@ impl Authenticator {
         Ok(principal)
     }
 
+    /// Fails unless the caller may make requests at all. Every protocol starts with this.
+    pub(crate) fn admit(
+        &self,
+        principal: &Principal,
+        is_stranger: bool,
+    ) -> Result<(), BrokerError> {
+        if self.refuses(principal, is_stranger) {
+            // Retriable, so that during a rolling upgrade the client continues on another node.
+            let why =
+                format!("anonymous clients on other machines are refused: {ANONYMOUS_REMEDIES}");
+            return Err(BrokerError::NotReady { why });
+        }
+        self.authorizer.check_authenticated(principal)
+    }
+
+    /// Whether [`Self::admit`] fails until the caller presents credentials. Records nothing.
+    pub(crate) fn must_authenticate(&self, principal: &Principal, is_stranger: bool) -> bool {
+        self.refuses(principal, is_stranger) || self.authorizer.must_authenticate(principal)
+    }
+
+    fn refuses(&self, principal: &Principal, is_stranger: bool) -> bool {
+        is_stranger
+            && !self.config.auth.accepts_anonymous
+            && *principal.auth_method() == AuthMethod::Anonymous
+            && self.authorizer.auth_state() != AuthState::On
+    }
+
     /// Whether a password, key or token is accepted on a connection.
     pub(crate) fn accepts_secrets(&self, connection: &Connection) -> bool {
         connection.is_private || self.config.auth.takes_plain_secrets
@@ -154,12 +181,8 @@ impl Authenticator {
         };
         match provider.check(token, &*self.clock).await {
             Ok(Ok(Identity { user, groups, expires_at_ms })) => {
-                let principal = Principal::authenticated(&user, AuthMethod::Token(expires_at_ms))
-                    .with_groups(groups.filter(|_| self.authorizer.reads_groups()));
-                if self.authorizer.could_evade_group_rule(&self.authorizer.access(), &principal) {
-                    return self.reject_credentials(GROUPS_UNREAD);
-                }
-                Ok(principal)
+                let principal = Principal::authenticated(&user, AuthMethod::Token(expires_at_ms));
+                Ok(principal.with_groups(groups.filter(|_| self.authorizer.reads_groups())))
             }
             Ok(Err(error)) => self.reject_credentials(&error.to_string()),
             Err(outage) if self.authorizer.access().state() == AuthState::On => Err(outage),

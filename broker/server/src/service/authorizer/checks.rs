@@ -12,6 +12,7 @@ use highwater_wire::v1::AuthState;
 use super::Authorizer;
 use super::audit_queue::AuditEvent;
 use super::topics::audited_operation;
+use crate::access::GROUP_PREFIX;
 use crate::access::rights::{self, Operation};
 use crate::access::{Access, AuthMethod, Principal, Resource, Right};
 use crate::error::BrokerError;
@@ -244,7 +245,7 @@ impl Authorizer {
 
     /// Whether the caller has no credentials, and authorization is or may be enforced. Records
     /// nothing.
-    pub(crate) fn must_authenticate(&self, principal: &Principal) -> bool {
+    pub(in crate::service) fn must_authenticate(&self, principal: &Principal) -> bool {
         *principal.auth_method() == AuthMethod::Anonymous
             && (self.access().state() == AuthState::On || self.node.check_confirmed().is_err())
     }
@@ -297,6 +298,13 @@ fn denial(
     }
     let permission = right.name();
     let remedy = match deny_rule {
+        Some(rule) if rule.principal.starts_with(GROUP_PREFIX) && principal.groups().is_none() => {
+            format!(
+                "A deny rule of {} may apply ({}), and the token's groups are unknown: it needs the claim that auth.oidc.groups_claim names",
+                rule.principal,
+                rights::format_rule(rule)
+            )
+        }
         Some(rule) => {
             format!("A deny rule of {} applies ({})", rule.principal, rights::format_rule(rule))
         }

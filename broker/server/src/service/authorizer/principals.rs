@@ -1,42 +1,46 @@
-//! Decides whether rules for groups are in effect, and reports rules that match no client, or that
-//! a client can evade (ADR 122).
+//! Decides whether rules for groups are in effect, and which rules match no client (ADR 122).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use highwater_wire::feature_level;
+use highwater_wire::internal::RightImage;
 use highwater_wire::typed::excerpt;
 
 use super::Authorizer;
-use crate::access::rights::ANY;
-use crate::access::{Access, AuthMethod, GROUP_PREFIX, Principal, USER_PREFIX};
+use crate::access::rights::{ANY, QUEUE, TOPIC};
+use crate::access::{GROUP_PREFIX, USER_PREFIX};
+use crate::cluster::is_legal_in_name;
+use crate::error::BrokerError;
+use crate::service::error::invalid;
 
 /// The most principals that one warning names.
 const PRINCIPALS_NAMED_MAX: usize = 10;
 
-/// The error message for [`Authorizer::could_evade_group_rule`].
-pub(in crate::service) const GROUPS_UNREAD: &str = "a deny rule names a group, but the token's \
-    groups were not read: every node needs auth.oidc.groups_claim, and an upgrade must be completed \
-    with 'broker-cli cluster finalize'";
+/// Returns why no request can ever match `rule`, if that is so.
+fn why_unmatchable(rule: &RightImage) -> Option<String> {
+    // A queue of a share group is named `GROUP:TOPIC`, and a group may have any name.
+    let has_plain_name =
+        rule.kind == TOPIC || (rule.kind == QUEUE && !rule.is_prefix && !rule.name.contains(':'));
+    let is_wildcard = !rule.is_prefix && rule.name == ANY;
+    let address = rule.host.split_once('%').map_or(&*rule.host, |(address, _)| address);
+    if has_plain_name && !is_wildcard && !rule.name.bytes().all(is_legal_in_name) {
+        Some(format!(
+            "'{}' can match nothing: give one name of letters, digits, '.', '_' and '-', or one prefix",
+            rule.name
+        ))
+    } else if rule.host != ANY && address.parse::<IpAddr>().is_err() {
+        Some(format!("the host '{}' can match nothing: give one IP address, or '*'", rule.host))
+    } else {
+        None
+    }
+}
 
 impl Authorizer {
     /// Whether this node gives principals the groups of their tokens.
     pub(in crate::service) fn reads_groups(&self) -> bool {
         self.config.oidc.groups_claim.is_some()
             && self.node.feature_level() >= feature_level::USER_GROUPS
-    }
-
-    /// Whether this node is configured to enforce a deny rule for a group, and does not know the
-    /// groups of the principal's token. That happens during an upgrade, and for a session or a
-    /// forwarded call that a node without the claim has authenticated.
-    pub(in crate::service) fn could_evade_group_rule(
-        &self,
-        access: &Access,
-        principal: &Principal,
-    ) -> bool {
-        self.config.oidc.groups_claim.is_some()
-            && matches!(principal.auth_method(), AuthMethod::Token(_))
-            && principal.groups().is_none()
-            && access.acls.denies_some_group()
     }
 
     /// Returns why the rules of `principal` match no client of this node, if that is so.
@@ -51,6 +55,24 @@ impl Authorizer {
             }
             Some(_) => Some("groups take effect after 'broker-cli cluster finalize'"),
         }
+    }
+
+    /// Rejects new rules that can never match, and deny rules that would have no effect now. An allow
+    /// rule for a group may precede `auth.oidc.groups_claim`.
+    pub(in crate::service) fn check_effective(
+        &self,
+        rules: &[RightImage],
+    ) -> Result<(), BrokerError> {
+        let why_ineffective = |rule: &RightImage| {
+            let may_match_later = !rule.is_denied
+                && rule.principal.strip_prefix(GROUP_PREFIX).is_some_and(|name| name != ANY);
+            let unmatched = self.why_unmatched(&rule.principal).filter(|_| !may_match_later);
+            let unmatched = unmatched.map(|why| {
+                format!("a rule for {} would match no client: {why}", excerpt(&rule.principal))
+            });
+            unmatched.or_else(|| why_unmatchable(rule))
+        };
+        rules.iter().find_map(why_ineffective).map_or(Ok(()), |why| Err(invalid("right", why)))
     }
 
     /// Returns one warning for each reason why some of `principals` match no client.
@@ -68,36 +90,6 @@ impl Authorizer {
             format!("the rules for {} match no client: {why}", names(principals))
         };
         by_reason.iter().map(warning).collect()
-    }
-
-    /// Returns a warning if some of `principals` are groups with deny rules, and tokens need not
-    /// list their groups.
-    pub(in crate::service) fn evasion_warning<'a>(
-        &self,
-        principals: impl Iterator<Item = &'a str>,
-    ) -> Option<String> {
-        let oidc = &self.config.oidc;
-        let claim = oidc.groups_claim.as_ref().filter(|_| !oidc.require_groups_claim)?;
-        let view = self.node.shared_view();
-        let denied =
-            BTreeSet::from_iter(principals.filter(|name| view.access.acls.denies_group(name)));
-        (!denied.is_empty()).then(|| {
-            format!(
-                "a token without the claim '{claim}' evades the deny rules for {}: set \
-                 auth.oidc.require_groups_claim",
-                names(&denied)
-            )
-        })
-    }
-
-    /// Returns all warnings about the rules of `principals`.
-    pub(in crate::service) fn rule_warnings<'a>(
-        &self,
-        principals: impl Iterator<Item = &'a str> + Clone,
-    ) -> Vec<String> {
-        let mut warnings = self.unmatched_warnings(principals.clone());
-        warnings.extend(self.evasion_warning(principals));
-        warnings
     }
 }
 

@@ -8,7 +8,6 @@ use highwater_wire::v1::AuthState;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::Authorizer;
-use super::principals::GROUPS_UNREAD;
 use crate::access::{Access, AuthMethod, Principal, Resource, Right, secrets};
 use crate::error::BrokerError;
 
@@ -46,11 +45,7 @@ impl Authorizer {
         if access.state() != AuthState::On || self.is_credential_valid(&access, principal) {
             return Ok(());
         }
-        let why = if self.could_evade_group_rule(&access, principal) {
-            GROUPS_UNREAD
-        } else {
-            "the credential has been revoked or has expired"
-        };
+        let why = "the credential has been revoked or has expired";
         let error = BrokerError::NotAuthenticated { why: why.to_owned() };
         self.audit_failed_login(principal.name(), principal.host(), principal.call(), &error);
         Err(error)
@@ -67,10 +62,7 @@ impl Authorizer {
         }
         match principal.auth_method() {
             AuthMethod::Anonymous | AuthMethod::Certificate | AuthMethod::AdminSocket => true,
-            AuthMethod::Token(expires_at_ms) => {
-                self.clock.wall_ms() < *expires_at_ms
-                    && !self.could_evade_group_rule(access, principal)
-            }
+            AuthMethod::Token(expires_at_ms) => self.clock.wall_ms() < *expires_at_ms,
             AuthMethod::Password(stored_key) => access.has_password(principal.name(), stored_key),
             AuthMethod::Key(id) => access.users.key(id).is_some_and(|(owner, key)| {
                 owner.name == principal.name() && secrets::is_unexpired(key, self.clock.wall_ms())

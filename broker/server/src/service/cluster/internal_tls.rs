@@ -8,6 +8,7 @@ use highwater_wire::v1::AuthState;
 use super::ClusterService;
 use crate::config::TlsStage;
 use crate::error::BrokerError;
+use crate::findings::{Finding, Kind};
 use crate::service::NodeId;
 use crate::service::error::invalid;
 
@@ -49,23 +50,28 @@ impl ClusterService {
             .collect()
     }
 
-    /// Returns a notice while any node is in `accept` or `prefer`.
-    pub(in crate::service) fn weak_tls_notice(&self) -> Option<String> {
-        self.tls_stages().into_values().flatten().find(|stage| stage.is_transitional())?;
-        let nodes = self.nodes_accepting_plaintext()?;
-        let risk = match self.authorizer.auth_state() {
-            AuthState::On => ", which bypasses authorization",
-            _ => "",
+    /// Returns a problem while an internal port bypasses authorization, and otherwise a notice while
+    /// any node is in `accept` or `prefer`.
+    pub(in crate::service) fn plaintext_finding(&self) -> Option<Finding> {
+        let stages = self.tls_stages();
+        let mut known = stages.values().flatten();
+        let (kind, risk) = if self.authorizer.auth_state() == AuthState::On && stages.len() > 1 {
+            known.find(|stage| **stage != TlsStage::REQUIRE)?;
+            (Kind::AuthorizationBypassed, ", which bypasses authorization")
+        } else {
+            known.find(|stage| stage.is_transitional())?;
+            (Kind::InternalPlaintext, "")
         };
-        Some(format!(
+        let nodes = self.nodes_accepting_plaintext()?;
+        Some(kind.of_cluster(format!(
             "the internal port accepts plaintext{risk}: continue until internal_tls.mode is \
              'require' on every node; {nodes}"
-        ))
+        )))
     }
 
     /// Fails if some node's internal port would bypass authorization.
-    pub(in crate::service) async fn check_internal_ports_secured(&self) -> Result<(), BrokerError> {
-        if self.node.shared_member_view()?.nodes.len() == 1 && self.config.is_internal_loopback() {
+    pub(super) async fn check_internal_ports_secured(&self) -> Result<(), BrokerError> {
+        if self.node.shared_member_view()?.nodes.len() == 1 {
             return Ok(());
         }
         if self.config.tls_stage() == TlsStage::REQUIRE {

@@ -2,6 +2,7 @@
 
 mod admin;
 mod balance;
+mod exposure;
 pub(super) mod features;
 mod internal_tls;
 pub(super) mod leadership;

@@ -52,7 +52,7 @@ impl ClusterService {
     pub(crate) async fn warn_about_listeners(self: Arc<Self>, mut ready: watch::Receiver<bool>) {
         if ready.wait_for(|is_ready| *is_ready).await.is_ok() {
             for warning in
-                self.config.listener_warnings(self.authorizer.auth_state() == v1::AuthState::On)
+                self.config.warnings_with(self.authorizer.auth_state() == v1::AuthState::On)
             {
                 tracing::warn!("{warning}");
             }

@@ -21,6 +21,7 @@ impl DryRunService {
     ) -> Result<(), BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let rules = validated_user_rules(&request)?;
+        self.authorizer.check_effective(&rules)?;
         let sets_password_only = !request.password.is_empty() && rules.is_empty();
         let must_exist =
             if request.is_new { Some(false) } else { sets_password_only.then_some(true) };
@@ -48,8 +49,12 @@ impl DryRunService {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let grantee = self.authorizer.access().grantee(&request.user);
         let rules = rules_of_change(&grantee, &request.right.unwrap_or_default())?;
-        let edit =
-            if request.is_withdrawn { Edit::RemoveRules(rules) } else { Edit::AddRules(rules) };
+        let edit = if request.is_withdrawn {
+            Edit::RemoveRules(rules)
+        } else {
+            self.authorizer.check_effective(&rules.rules)?;
+            Edit::AddRules(rules)
+        };
         run.state.edit_access(&node, edit)
     }
 
@@ -62,6 +67,7 @@ impl DryRunService {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let rules = to_rules(acls)?;
         rules.iter().try_for_each(check_rule)?;
+        self.authorizer.check_effective(&rules)?;
         run.state.edit_access(&node, Edit::AddRules(Rules { rules }))
     }
 
@@ -105,9 +111,7 @@ impl DryRunService {
     ) -> Result<(), BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         auth_state_name(state)?;
-        if state == AuthState::On {
-            self.cluster.check_internal_ports_secured().await?;
-        }
+        self.cluster.check_auth_state(state).await?;
         run.state.edit_access(&node, Edit::SetState(state.into()))
     }
 }

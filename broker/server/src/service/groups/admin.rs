@@ -197,10 +197,16 @@ impl GroupService {
     ) -> GatheredResults<GroupReport> {
         let GatheredResults { mut items, failures } = described;
         let mut is_visible = self.authorizer.topic_filter(principal);
+        let mut partial = std::collections::BTreeSet::new();
         for group in &mut items {
+            if !group.partitions.iter().all(|it| is_visible(&it.topic)) {
+                partial.insert(group.group.clone());
+            }
             hide_topics(group, &mut is_visible);
         }
-        GatheredResults { items: self.with_lag(principal, items).await, failures }
+        let mut items = self.with_lag(principal, items).await;
+        items.iter_mut().for_each(|it| it.has_hidden_topics = partial.contains(&it.group));
+        GatheredResults { items, failures }
     }
 
     /// Deletes an empty group of any type that this node coordinates. A share group's own queues go

@@ -53,6 +53,8 @@ pub(crate) struct Backlog {
     pub(crate) held_back: u64,
     /// When the oldest transaction began at which the group waits.
     pub(crate) held_since_ms: Option<i64>,
+    /// Whether the group also reads topics that the caller may not see.
+    pub(crate) is_partial: bool,
     pub(crate) published: Rate,
     /// How fast the committed offsets advance.
     pub(crate) consumed: Rate,
@@ -97,6 +99,7 @@ impl AddAssign for Backlog {
         self.stuck_since_ms = self.stuck_since_ms.into_iter().chain(other.stuck_since_ms).min();
         self.held_back += other.held_back;
         self.held_since_ms = self.held_since_ms.into_iter().chain(other.held_since_ms).min();
+        self.is_partial |= other.is_partial;
         self.published += other.published;
         self.consumed += other.consumed;
     }
@@ -121,6 +124,8 @@ impl Backlog {
         match (self.stuck_since_ms, self.lag.complete()) {
             (Some(since_ms), _) if has_members => Progress::Stuck { since_ms },
             (Some(since_ms), _) => Progress::Stopped { since_ms },
+            (None, Some(0)) if self.is_partial => Progress::Unknown,
+            (None, _) if self.is_partial => Progress::Behind,
             (None, Some(0)) if self.held_back > 0 => Progress::KeepingUp,
             (None, Some(0)) => Progress::CaughtUp,
             (None, None) if self.lag.known == 0 => Progress::Unknown,

@@ -69,6 +69,8 @@ pub(crate) struct GroupReport {
     pub(crate) members: Vec<v1::GroupMember>,
     /// Sorted by topic and partition.
     pub(crate) partitions: Vec<PartitionReport>,
+    /// Whether it also reads topics that the caller may not see.
+    pub(crate) has_hidden_topics: bool,
 }
 
 /// A group's state in one partition.
@@ -284,6 +286,7 @@ fn report(
         report.flow = flow(described, report, away.contains(described.member_id.as_str()));
     }
     GroupReport {
+        has_hidden_topics: false,
         state: group.state(),
         group: group.group,
         coordinator: group.coordinator_node_id,

@@ -8,6 +8,7 @@ mod schemas;
 mod switch;
 mod target;
 mod verification;
+mod visible;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -194,7 +195,9 @@ impl MirrorService {
             Ok(local) => local,
             Err(_) => self.find_latest(name).await?,
         };
-        Ok(self.describe_unchecked(local).await)
+        let mut mirror = self.describe_unchecked(local).await;
+        self.hide_in_mirror(principal, &mut mirror);
+        Ok(mirror)
     }
 
     pub(crate) async fn list(
@@ -208,6 +211,7 @@ impl MirrorService {
             calls.push(self.describe_unchecked(LocalMirror::new(&view, mirror)).boxed());
         }
         let mut mirrors = concurrently(calls).await;
+        mirrors.iter_mut().for_each(|mirror| self.hide_in_mirror(principal, mirror));
         mirrors.iter_mut().flat_map(|it| &mut it.topics).for_each(|it| it.partitions.clear());
         let unused = self.config.mirrors.sources.keys().filter(|it| view.mirrors.get(it).is_none());
         Ok(v1::ListMirrorsResponse { mirrors, unused_sources: unused.cloned().collect() })

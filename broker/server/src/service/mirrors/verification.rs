@@ -65,7 +65,9 @@ impl MirrorService {
                 self.gather_again(&local.mirror, patterns, wait).boxed().await
             }
         };
-        Ok(verify(&gathered.evidence(), patterns))
+        let mut verification = verify(&gathered.evidence(), patterns);
+        self.hide_in_verification(principal, &mut verification);
+        Ok(verification)
     }
 
     /// Describes and verifies every mirror from its latest comparison.

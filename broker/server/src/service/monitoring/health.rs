@@ -183,15 +183,14 @@ impl MonitoringService {
             Vec::from_iter(self.config.schedules.paused.then(|| paused.into())),
         );
 
-        add(Kind::InternalPlaintext, Vec::from_iter(self.cluster.weak_tls_notice()));
         let unmatched = self.authorizer.unmatched_warnings(view.access.acls.principals());
         add(Kind::UnmatchedPrincipals, Vec::from_iter(unmatched));
-        let evasion = self.authorizer.evasion_warning(view.access.acls.principals());
-        add(Kind::GroupsClaimOptional, Vec::from_iter(evasion));
+
         add(
             Kind::DeadLetterNotice,
             Vec::from_iter(self.queue_service.unowned_dead_letters(principal)),
         );
+        found.extend(self.cluster.plaintext_finding());
         found.extend(self.node.rollback_notice().map(|cause| {
             Kind::UpgradeUnfinalized.of_cluster(cause).remedy([Step::Run("cluster finalize")])
         }));

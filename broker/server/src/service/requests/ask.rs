@@ -81,11 +81,7 @@ impl AskPermit<'_> {
     pub(crate) async fn ask(self, request: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
         let Self { service, principal, deposit } = self;
         service.quotas.reconcile(deposit, || request.encoded_len() as u64);
-        service.authorizer.reauthorize(
-            principal,
-            Right::Consume,
-            Resource::Group(&request.service),
-        )?;
+        service.authorizer.reauthorize(principal, Right::Ask, Resource::Group(&request.service))?;
         let name = request.service.clone();
         let reply = service.ask_any(request).await?;
         let bytes = reply.encoded_len() as u64;
@@ -110,7 +106,7 @@ impl AskPermit<'_> {
         service.quotas.charge(&principal, Limit::ConsumeBytes, 0).await?;
         service.authorizer.reauthorize(
             &principal,
-            Right::Consume,
+            Right::Ask,
             Resource::Group(&request.service),
         )?;
         let (meter, reader) = (Arc::clone(&service), principal.clone());
@@ -132,7 +128,7 @@ impl RequestService {
         name: &str,
         bytes: Option<u64>,
     ) -> Result<AskPermit<'a>, BrokerError> {
-        self.authorizer.authorize(principal, Right::Consume, Resource::Group(name))?;
+        self.authorizer.authorize(principal, Right::Ask, Resource::Group(name))?;
         let deposit = self.quotas.prepay_body(principal, bytes).await?;
         Ok(AskPermit { service: self, principal, deposit })
     }

@@ -24,11 +24,13 @@ use super::{CallError, FaultPoint, PublishError, reject_internal_topic};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
+use crate::cluster::forwarding::Deadline;
 use crate::cluster::topic_config::requires_schemas;
 use crate::cluster::{DryRun, Node, TopicView};
 use crate::env::Clock;
 use crate::error::BrokerError;
 use crate::schedules::{Declaration, ScheduleError, Schedules, check_request};
+use crate::service::error::invalid;
 
 /// The largest JSON that a response has beside a record, which can take 3 of its 4 MiB.
 const DECODED_BYTES_MAX: usize = 512 << 10;
@@ -242,16 +244,15 @@ impl ScheduleService {
         &self,
         principal: &Principal,
         id: &str,
+        topic: &str,
         timeout: Option<Duration>,
     ) -> Result<ScheduleDetail, CallError> {
         self.authorizer.check_authenticated(principal)?;
         self.schedules.check_usable()?;
-        let (mut schedule, recurring) =
-            self.schedules.read(id, self.schedules.deadline(timeout)).await?;
-        let topic = Resource::Topic(&schedule.topic);
-        if !self.authorizer.may_see(principal, topic) {
-            return Err(BrokerError::UnknownSchedule { id: id.to_owned() }.into());
-        }
+        let deadline = self.schedules.deadline(timeout);
+        let topic = self.resolve(principal, id, topic, Operation::DESCRIBE, deadline).await?;
+        let (mut schedule, recurring) = self.schedules.read(id, &topic, deadline).await?;
+        let topic = Resource::Topic(&topic);
         if !self.authorizer.is_allowed(principal, Operation::READ, topic) {
             schedule.record = None;
         }
@@ -270,6 +271,41 @@ impl ScheduleService {
         Ok(ScheduleDetail { schedule, recurring, event: Some(event), _memory: memory })
     }
 
+    /// Returns the topic of the schedule that `principal` means, among those that it may see. One that
+    /// it may use for `operation` comes first, so that another team's schedule is no obstacle.
+    async fn resolve(
+        &self,
+        principal: &Principal,
+        id: &str,
+        topic: &str,
+        operation: Operation,
+        deadline: Deadline,
+    ) -> Result<String, CallError> {
+        let mut found = self.schedules.get(id, topic, deadline).await?;
+        found.retain(|it| self.authorizer.may_see(principal, Resource::Topic(&it.topic)));
+        let rank = |it: &v1::Schedule| {
+            let has_ended =
+                matches!(it.state(), v1::ScheduleState::Published | v1::ScheduleState::Cancelled);
+            (
+                self.authorizer.is_allowed(principal, operation, Resource::Topic(&it.topic)),
+                !has_ended,
+            )
+        };
+        found.sort_by_key(|it| (rank(it), it.at_ms));
+        let best = found.pop().ok_or_else(|| BrokerError::UnknownSchedule { id: id.to_owned() })?;
+        match found.pop().filter(|next| rank(next) == (true, true)) {
+            Some(next) => Err(invalid(
+                "topic",
+                format!(
+                    "is required, because '{}' and '{}' both have a schedule '{id}'",
+                    next.topic, best.topic
+                ),
+            )
+            .into()),
+            None => Ok(best.topic),
+        }
+    }
+
     pub(crate) async fn cancel(
         &self,
         principal: &Principal,
@@ -280,11 +316,8 @@ impl ScheduleService {
         self.schedules.check_usable()?;
         let deadline = self.schedules.deadline(timeout);
         if request.topic.is_empty() {
-            request.topic = self.schedules.get(&request.id, deadline).await?.topic;
-            // The denial would reveal the topic's name.
-            if !self.authorizer.may_see(principal, Resource::Topic(&request.topic)) {
-                return Err(BrokerError::UnknownSchedule { id: request.id }.into());
-            }
+            request.topic =
+                self.resolve(principal, &request.id, "", Operation::WRITE, deadline).await?;
         }
         self.authorizer.authorize(principal, Right::Publish, Resource::Topic(&request.topic))?;
         let cancelled = self.schedules.cancel(request, deadline).await?;

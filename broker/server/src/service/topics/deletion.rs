@@ -151,7 +151,7 @@ impl TopicService {
         check_trimmable(&topic)?;
         // An open transaction hides later records from readers, but must not keep them from deletion.
         let to_offset = handle.resolve_visible(position, Visibility::Uncommitted).await?;
-        let log_start_offset = wire_offset(handle.trim(to_offset).await?);
+        let log_start_offset = wire_offset(handle.trim_and_erase(to_offset).await?);
         Ok(v1::TopicServiceTrimResponse { log_start_offset })
     }
 }

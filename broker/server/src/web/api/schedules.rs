@@ -227,13 +227,18 @@ pub(super) async fn describe(
     caller: Caller,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    Parameters::read(query(&uri), &[])?;
-    let detail = web.service.schedules().get(&caller.principal, &id, None).await?;
+    let detail =
+        web.service.schedules().get(&caller.principal, &id, &topic_of(&uri)?, None).await?;
     let decoded_value = detail.decoded_value().and_then(|json| embeddable_json(json.as_bytes()));
     let record = detail.schedule.record.as_ref();
     let event = record.map(|record| ScheduledEventView::new(record, decoded_value));
     let schedule = ScheduleView::new(&detail.schedule, detail.recurring.clone());
     Ok(Json(ScheduleDetailView { schedule, event }).into_response())
+}
+
+/// Returns the parameter that tells the schedules of one ID apart, or an empty name.
+fn topic_of(uri: &Uri) -> Result<String, HttpError> {
+    Ok(Parameters::read(query(uri), &["topic"])?.text("topic").unwrap_or_default().to_owned())
 }
 
 pub(super) async fn cancel(
@@ -242,8 +247,7 @@ pub(super) async fn cancel(
     caller: Caller,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    Parameters::read(query(&uri), &[])?;
-    let request = v1::ScheduleServiceCancelRequest { id, ..Default::default() };
+    let request = v1::ScheduleServiceCancelRequest { id, topic: topic_of(&uri)?, request_id: 0 };
     let cancelled = web.service.schedules().cancel(&caller.principal, request, None).await?;
     Ok(Json(ScheduleView::new(&cancelled, None)).into_response())
 }

@@ -210,7 +210,7 @@ fn parse_lifetime_ms(text: &str) -> Result<i64, HttpError> {
 fn parse_permission(field: &str, text: &str) -> Result<v1::Right, HttpError> {
     let invalid = || {
         let why = format!(
-            "'{text:.100}' is not a valid permission: write an action (see, publish, consume or admin) \
+            "'{text:.100}' is not a valid permission: write an action (see, publish, consume, ask or admin) \
              and a resource, such as 'publish topic orders' or 'see cluster'"
         );
         HttpError::invalid(field, why)
@@ -220,6 +220,7 @@ fn parse_permission(field: &str, text: &str) -> Result<v1::Right, HttpError> {
         Some("see") => v1::RightWord::See,
         Some("publish") => v1::RightWord::Publish,
         Some("consume") => v1::RightWord::Consume,
+        Some("ask") => v1::RightWord::Ask,
         Some("admin") => v1::RightWord::Admin,
         _ => return Err(invalid()),
     };

@@ -97,7 +97,7 @@ async fn groups_reach_other_nodes_in_sessions_and_forwarded_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn groups_grant_nothing_and_no_deny_rule_is_evaded_until_the_upgrade_is_complete() {
+async fn groups_grant_nothing_and_accept_no_deny_rule_until_the_upgrade_is_complete() {
     let provider = Provider::start().await;
     let mut rig = TestCluster::prepare(|config| {
         provider.configure_groups(config);
@@ -115,13 +115,15 @@ async fn groups_grant_nothing_and_no_deny_rule_is_evaded_until_the_upgrade_is_co
     rig.until(0, &guest, Outcome::Accepted).await;
     let web = rig.nodes.broker(0).web_addr().unwrap();
     let browser = Browser::log_in(web, "", &guest.secret).await;
-    GroupRules::AllowAndDeny.store(&rig, 0, &root).await;
-    rig.until(0, &guest, Outcome::Denied).await;
+    let deny = root.sign(v1::CreateAclsRequest { acls: on_everything("Group:guests", true) });
+    let rejected = AclServiceClient::new(rig.nodes.clients(0).channel()).create_acls(deny).await;
+    assert!(rejected.unwrap_err().message().contains("cluster finalize"));
 
     rig.nodes.stop(2).await;
     rig.nodes.set_level(2, FEATURE_LEVEL);
     rig.nodes.run_all().await;
     rig.until(0, &operator, Outcome::Accepted).await;
+    GroupRules::AllowAndDeny.store(&rig, 0, &root).await;
     rig.until(0, &guest, Outcome::Denied).await;
-    until("the end of the session without groups", || browser.is_logged_out(web)).await;
+    assert_eq!(browser.get(web, "/nodes").await.code, 403, "a session with unknown groups");
 }

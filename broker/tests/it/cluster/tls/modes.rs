@@ -168,8 +168,11 @@ async fn cluster_bootstrapped_with_authorization_can_move_to_tls() {
     let error = rig.config(2, Some(Accept)).validate().unwrap_err();
     assert!(error.to_string().contains("remove auth.initial"), "{error}");
     rig.nodes.config(2).auth.is_initially_on = false;
-    rig.roll(2, Accept).await;
+    rig.check(2, Some(Accept)).await.unwrap();
+    rig.restart(2, Some(Accept)).await;
+    rig.nodes.all_ready().await;
     rig.wait_for_health_line("which bypasses authorization").await;
+    assert!(!rig.admin(0).await.check_health(None).await.unwrap().is_safe);
 }
 
 #[tokio::test(flavor = "multi_thread")]

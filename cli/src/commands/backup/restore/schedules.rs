@@ -1,6 +1,6 @@
 //! Restores schedules, with their topics or alone (`--only-schedules`).
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 use highwater_client::feature_level;
@@ -78,28 +78,18 @@ impl Restorer<'_> {
         outcome.map_err(|it| it.hint("change the topics' settings, and repeat the command"))
     }
 
-    /// Checks that the caller may create the schedules, and that no other topic uses their IDs.
+    /// Checks that the caller may create the schedules, and that the cluster supports them.
     pub(super) async fn check_schedules(&self, topics: &[&SelectedTopic]) -> Result<(), Failure> {
         if topics.is_empty() {
             return Ok(());
         }
         self.require(topics.iter().map(|topic| format!("publish topic {}", topic.name))).await?;
-        let mut owners =
-            self.schedule_topics(ScheduleFilter::default(), ScheduleState::LISTED).await?;
+
         let mut has_recurring = false;
         for topic in topics {
             let mut batches = PartitionBatches::new(self.files, &topic.copy.schedules, 0);
             while let Some(batch) = next_schedules(&mut batches, topic).await? {
                 has_recurring |= batch.iter().any(|it| it.recurrence.is_some());
-                for id in batch.into_iter().filter_map(|schedule| schedule.id) {
-                    let owner = owners.entry(id.clone()).or_insert_with(|| topic.name.clone());
-                    if *owner != topic.name {
-                        let (id, name) = (id.escape_debug(), &topic.name);
-                        let message = format!("'{name}' and '{owner}' both have a schedule '{id}'");
-                        return Err(Failure::error(message)
-                            .hint("cancel the existing schedule, or restore with --as"));
-                    }
-                }
             }
         }
         if has_recurring { self.check_supports_recurring().await } else { Ok(()) }
@@ -130,10 +120,7 @@ impl Restorer<'_> {
         if topics.is_empty() {
             return Ok(counts);
         }
-        // A list with records omits the schedules of deleted topics, which must be replaced.
-        let states = [ScheduleState::Scheduled, ScheduleState::Publishing];
-        let pending =
-            self.schedule_topics(ScheduleFilter::default().with_records(), &states).await?;
+        let pending = self.pending_schedules().await?;
         let now = UNIX_EPOCH + Duration::from_millis(env::wall_ms().try_into().unwrap_or(0));
         let skips_overdue = arguments.only_schedules && !arguments.include_overdue;
         let client = session.connect().await?;
@@ -152,7 +139,7 @@ impl Restorer<'_> {
                         schedule.time = Duration::ZERO.into();
                     }
                     match (&schedule.id, schedule.time) {
-                        (Some(id), _) if pending.get(id) == Some(&topic.name) => {
+                        (Some(id), _) if pending.contains(&(id.clone(), topic.name.clone())) => {
                             counts.existing += 1
                         }
                         (_, PublishTime::At(at)) if skips_overdue && at <= now => {
@@ -193,21 +180,19 @@ impl Restorer<'_> {
         Ok(counts)
     }
 
-    /// Returns the topics of the cluster's schedules in these states, by schedule ID.
-    async fn schedule_topics(
-        &self,
-        filter: ScheduleFilter,
-        states: &[ScheduleState],
-    ) -> Result<HashMap<String, String>, Failure> {
-        let (mut topics, mut next) = (HashMap::new(), Some(filter.page_size(PAGE_SCHEDULES)));
+    /// Returns the ID and the topic of each schedule that waits in the cluster.
+    async fn pending_schedules(&self) -> Result<HashSet<(String, String)>, Failure> {
+        // A list with records omits the schedules of deleted topics, which must be replaced.
+        let mut next = Some(ScheduleFilter::default().with_records().page_size(PAGE_SCHEDULES));
+        let mut pending = HashSet::new();
         while let Some(filter) = next {
             let page = self.admin.list_schedules(filter);
             let page = self.session.with_timeout("listing schedules", page).await?;
-            let listed = page.schedules.iter().filter(|it| states.contains(&it.state()));
-            topics.extend(listed.map(|it| (it.id().to_owned(), it.topic().to_owned())));
+            let listed = page.schedules.iter().filter(|it| it.state() != ScheduleState::Failed);
+            pending.extend(listed.map(|it| (it.id().to_owned(), it.topic().to_owned())));
             next = page.next;
         }
-        Ok(topics)
+        Ok(pending)
     }
 }
 

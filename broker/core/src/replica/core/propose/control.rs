@@ -97,7 +97,18 @@ impl Core {
         log_start_offset: u64,
         draft: &mut Draft,
     ) -> Result<(), BrokerError> {
-        let entry = AdvanceLogStart { log_start_offset }.encode_to_vec();
+        let entry = AdvanceLogStart { log_start_offset, is_trim: false }.encode_to_vec();
+        self.draft_control(token, EntryKind::AdvanceLogStart, entry.into(), draft)
+    }
+
+    pub(super) fn draft_trim(
+        &self,
+        token: u64,
+        log_start_offset: u64,
+        draft: &mut Draft,
+    ) -> Result<(), BrokerError> {
+        let is_trim = self.feature_level >= highwater_wire::feature_level::ERASING_TRIMS;
+        let entry = AdvanceLogStart { log_start_offset, is_trim }.encode_to_vec();
         self.draft_control(token, EntryKind::AdvanceLogStart, entry.into(), draft)
     }
 

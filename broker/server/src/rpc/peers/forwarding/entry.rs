@@ -218,8 +218,8 @@ impl Router {
         let caller =
             authentication.identify_request(connection, authorization, method.name).await?;
         // Also for a health check: a caller without credentials must not cause connections.
-        if service.authorizer().must_authenticate(&caller) {
-            service.authorizer().check_authenticated(&caller)?;
+        if authentication.must_authenticate(&caller, connection.is_stranger) {
+            authentication.admit(&caller, connection.is_stranger)?;
         }
         Ok(caller)
     }

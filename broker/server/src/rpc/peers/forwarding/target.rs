@@ -75,6 +75,12 @@ impl Router {
         connection: &ForwardedConnection,
         mut request: Request<Body>,
     ) -> Result<ResponseFuture, Status> {
+        if request.extensions().get::<Caller>().is_none_or(|caller| caller.node.is_none()) {
+            self.service
+                .cluster()
+                .check_plain_internal_call()
+                .map_err(|error| to_status(&error))?;
+        }
         if let Some(path) = request.uri().path().strip_prefix(CLIENT_PATH_PREFIX) {
             let uri = path.parse::<Uri>().map_err(|_| Status::unimplemented(""))?;
             *request.uri_mut() = uri;

@@ -82,12 +82,14 @@ pub(crate) struct GroupStatistics {
     pub(crate) members: u32,
     /// Its backlog in each topic, sorted by name.
     pub(crate) topics: Vec<(String, Backlog)>,
+    pub(crate) has_hidden_topics: bool,
 }
 
 impl GroupStatistics {
     /// The backlog in all topics together.
     pub(crate) fn backlog(&self) -> Backlog {
-        self.topics.iter().map(|(_, backlog)| *backlog).sum()
+        let visible = self.topics.iter().map(|(_, backlog)| *backlog).sum();
+        Backlog { is_partial: self.has_hidden_topics, ..visible }
     }
 
     pub(crate) fn progress(&self) -> Progress {
@@ -237,6 +239,7 @@ impl<'a> Leaders<'a> {
                 stuck_since_ms: lag_ms.and_then(|lag_ms| {
                     stuck_since_ms(group.state(), is_assigned, now_ms, committed_at_ms, lag_ms)
                 }),
+                is_partial: false,
                 published: Rate::of(self.of(position).and_then(|led| led.events_per_s)),
                 consumed: Rate::of(position.events_per_s),
             }
@@ -244,7 +247,13 @@ impl<'a> Leaders<'a> {
         let by_topic = group.positions.chunk_by(|a, b| a.topic == b.topic);
         let topics = by_topic.map(|all| (all[0].topic.clone(), all.iter().map(backlog).sum()));
         let (name, topics) = (group.group.clone(), topics.collect());
-        GroupStatistics { name, state: group.state(), members: group.members, topics }
+        GroupStatistics {
+            name,
+            state: group.state(),
+            members: group.members,
+            topics,
+            has_hidden_topics: false,
+        }
     }
 
     /// Counts the partitions of the offsets topic whose groups are not in the reports.

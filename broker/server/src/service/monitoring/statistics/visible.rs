@@ -180,7 +180,8 @@ impl MonitoringService {
         let mut groups: Vec<GroupStatistics> = groups.cloned().collect();
         let mut readers: HashMap<String, Vec<(usize, Backlog)>> = HashMap::new();
         for (at, group) in groups.iter_mut().enumerate() {
-            group.topics.retain(|(topic, _)| is_visible(topic));
+            group.has_hidden_topics =
+                group.topics.extract_if(.., |(topic, _)| !is_visible(topic)).count() > 0;
             for (topic, backlog) in &group.topics {
                 readers.entry(topic.clone()).or_default().push((at, *backlog));
             }

@@ -28,9 +28,10 @@ use crate::web::parameters::Parameters;
 /// The fields of this page's forms.
 const FIELDS: [&str; 7] = ["do", "word", "kind", "name", "key", "expires", "password"];
 
-const ACTIONS: [(&str, v1::RightWord); 4] = [
+const ACTIONS: [(&str, v1::RightWord); 5] = [
     ("publish", v1::RightWord::Publish),
     ("consume", v1::RightWord::Consume),
+    ("ask", v1::RightWord::Ask),
     ("see", v1::RightWord::See),
     ("admin", v1::RightWord::Admin),
 ];
@@ -62,7 +63,7 @@ pub(in crate::web) fn parse_permission(
     let (Some(action), Some(kind)) = (action, kind) else {
         return Err(HttpError::invalid(
             "right",
-            "needs an action (publish, consume, see, admin) and a resource (topic, group, queue, transaction, subject, cluster)",
+            "needs an action (publish, consume, ask, see, admin) and a resource (topic, group, queue, transaction, subject, cluster)",
         ));
     };
     let is_complete = !name.is_empty() || kind == ResourceType::Cluster;
@@ -78,10 +79,8 @@ pub(in crate::web) async fn show(
 }
 
 fn render(web: &Web, caller: &Caller, name: &str, form: &Form<'_>) -> Result<Response, HttpError> {
-    let (user, quotas) = web.service.access().user(&caller.principal, name)?.ok_or_else(|| {
-        let detail = format!("there is no user '{name}'");
-        HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_USER", detail)
-    })?;
+    let (user, quotas) =
+        web.service.access().user(&caller.principal, name)?.ok_or_else(|| unknown_user(name))?;
     let may_change = web.may(caller, Action::AlterCluster);
     let main = html! {
         p.crumbs { a href="/users" { "Users" } }
@@ -130,6 +129,10 @@ fn render(web: &Web, caller: &Caller, name: &str, form: &Form<'_>) -> Result<Res
         }
     };
     Ok(form.respond(web.page(caller, "/users", name, main)))
+}
+
+fn unknown_user(name: &str) -> HttpError {
+    HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_USER", format!("there is no user '{name}'"))
 }
 
 fn permissions_table(user: &v1::User, may_change: bool) -> Html {
@@ -210,6 +213,8 @@ async fn try_change(
     fields: &Parameters,
 ) -> Result<Response, HttpError> {
     let (service, principal) = (&web.service, &caller.principal);
+    // A grant would create a user again who was removed while the page was open.
+    service.access().user(principal, name)?.ok_or_else(|| unknown_user(name))?;
     match fields.non_empty("do").unwrap_or_default() {
         verb @ ("give" | "take") => {
             let right = parse_permission(fields)?;

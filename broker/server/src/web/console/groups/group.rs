@@ -105,6 +105,7 @@ fn backlog(report: &GroupReport, statistics: Option<&GroupStatistics>) -> Backlo
     let recent = statistics.map(GroupStatistics::backlog);
     Backlog {
         lag: report.lag(),
+        is_partial: report.has_hidden_topics,
         lag_ms: report.lag_ms(),
         stuck_since_ms: report.partitions.iter().filter_map(|it| it.stuck_since_ms).min(),
         held_back: report.held_back(),
@@ -148,6 +149,7 @@ fn status_summary(report: &GroupReport, backlog: &Backlog) -> Html {
             *waits.entry(explain_flow(it.flow)).or_default() += 1;
         }
     }
+
     let progress = backlog.progress(!report.members.is_empty());
     let blocking = report.partitions.iter().filter_map(|it| it.held_by.as_ref());
     let blocking = blocking.min_by_key(|it| it.started_at_ms);

@@ -118,7 +118,7 @@ async fn list(web: &Web, caller: &Caller, selection: Selection<'_>) -> Result<Ht
             tbody {
                 @for (it, recurring) in schedules {
                     tr {
-                        th scope="row" { a href=(paths::schedule(&it.id, "")) { (it.id) } }
+                        th scope="row" { a href=(paths::schedule(&it.id, &it.topic, "")) { (it.id) } }
                         td data-label="Topic" { a href=(paths::topic(&it.topic, "")) { (it.topic) } }
                         td data-label="Repeats" { (rule(recurring)) }
                         td data-label="Due" { div { (due(web, it)) (later_times(recurring)) } }

@@ -124,7 +124,7 @@ async fn schedule(
 ) -> Result<(), HttpError> {
     let deferral = read_timing(event.topic, event.values, web.service.clock.wall_ms())?;
     if let Some(id) = event.values.non_empty("id") {
-        check_unused(web, caller, id).await?;
+        check_unused(web, caller, id, event.topic).await?;
     }
     let partition = event.values.number("partition")?;
     let (record, _memory) = event.record(web, caller).await?;
@@ -149,8 +149,14 @@ fn read_timing(topic: &str, fields: &Parameters, now_ms: i64) -> Result<Deferral
 }
 
 /// Guards against reusing an ID by mistake, which would replace that schedule's event.
-async fn check_unused(web: &Web, caller: &Caller, id: &str) -> Result<(), HttpError> {
-    match web.service.schedules().get(&caller.principal, id, None).await.map_err(HttpError::from) {
+async fn check_unused(web: &Web, caller: &Caller, id: &str, topic: &str) -> Result<(), HttpError> {
+    match web
+        .service
+        .schedules()
+        .get(&caller.principal, id, topic, None)
+        .await
+        .map_err(HttpError::from)
+    {
         Ok(found) if is_cancellable(&found.schedule, found.recurring.is_some()) => Err(
             HttpError::invalid("id", "is in use; choose another, or cancel that schedule first"),
         ),

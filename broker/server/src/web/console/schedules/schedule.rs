@@ -70,15 +70,15 @@ pub(super) fn cancel_link(
 ) -> Html {
     html! {
         @if is_cancellable(schedule, recurs) && web.may(caller, Action::Publish(&schedule.topic)) {
-            div.actions { a.button.danger href=(paths::schedule(&schedule.id, "/cancel")) { "Cancel…" } }
+            div.actions { a.button.danger href=(paths::schedule(&schedule.id, &schedule.topic, "/cancel")) { "Cancel…" } }
         }
     }
 }
 
 async fn find(web: &Web, caller: &Caller, uri: &Uri) -> Result<ScheduleDetail, HttpError> {
-    let parameters = Parameters::read(query(uri), &["id"])?;
-    let id = parameters.text("id").unwrap_or_default();
-    Ok(web.service.schedules().get(&caller.principal, id, None).await?)
+    let parameters = Parameters::read(query(uri), &["id", "topic"])?;
+    let [id, topic] = ["id", "topic"].map(|it| parameters.text(it).unwrap_or_default());
+    Ok(web.service.schedules().get(&caller.principal, id, topic, None).await?)
 }
 
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, uri: Uri) -> PageResult {
@@ -150,7 +150,7 @@ pub(super) async fn ask_to_cancel(
 ) -> PageResult {
     web.check_writable()?;
     let ScheduleDetail { schedule, recurring, .. } = find(&web, &caller, &uri).await?;
-    let page = paths::schedule(&schedule.id, "");
+    let page = paths::schedule(&schedule.id, &schedule.topic, "");
     let question = Confirmation {
         effect: html! { p {
             "This discards the event for " strong { (schedule.topic) } " that is due at " (timestamp(schedule.at_ms))
@@ -184,7 +184,7 @@ pub(super) async fn cancel(
 ) -> Result<Response, HttpError> {
     let fields = web.read_form(request, &["id", "topic", SHOWN]).await?;
     let [id, topic] = ["id", "topic"].map(|it| fields.text(it).unwrap_or_default().to_owned());
-    let now = web.service.schedules().get(&caller.principal, &id, None).await?;
+    let now = web.service.schedules().get(&caller.principal, &id, &topic, None).await?;
     if fields.text(SHOWN).is_some_and(|it| it != identity(&now.schedule, now.recurring.as_ref())) {
         let detail = "nothing was changed: the schedule has been replaced since you were asked";
         return Err(HttpError::new(StatusCode::CONFLICT, "SCHEDULE_REPLACED", detail));

@@ -20,8 +20,8 @@ pub(in crate::web) fn mirror(name: &str, end: &str) -> String {
 }
 
 /// Returns the URL of a schedule's page or form. Like a subject's name, the ID is a parameter.
-pub(in crate::web) fn schedule(id: &str, end: &str) -> String {
-    format!("/schedule{end}?id={}", url_encode(id))
+pub(in crate::web) fn schedule(id: &str, topic: &str, end: &str) -> String {
+    format!("/schedule{end}?id={}&topic={}", url_encode(id), url_encode(topic))
 }
 
 /// Returns the URL of a subject's page. The name is a parameter, because it can contain slashes,

@@ -1,0 +1,163 @@
+//! The claims of `docs/guides/erasing-data.md`. Each test searches the data directories.
+
+use std::path::{Path, PathBuf};
+
+use highwater_remote::MemoryStore;
+use highwater_testing::{Config, until};
+
+use crate::nodes::Nodes;
+use crate::{stdout, tiered};
+
+const SECRET: &str = "ada@example.org";
+
+fn check_often(config: &mut Config) {
+    config.topics.retention_check_ms = 50;
+    config.schedules.partitions = 1;
+}
+
+fn files_with(path: &Path, text: &str) -> Vec<PathBuf> {
+    if let Ok(entries) = std::fs::read_dir(path) {
+        return entries.flatten().flat_map(|entry| files_with(&entry.path(), text)).collect();
+    }
+    // A file may disappear meanwhile, and the admin socket cannot be read.
+    let bytes = std::fs::read(path).unwrap_or_default();
+    let has_text = String::from_utf8_lossy(&bytes).contains(text);
+    Vec::from_iter(has_text.then(|| path.to_owned()))
+}
+
+impl Nodes {
+    fn copies(&self) -> Vec<PathBuf> {
+        self.data_dirs.iter().flat_map(|dir| files_with(dir, SECRET)).collect()
+    }
+
+    /// Publishes lines, in which `SECRET` stands for the personal data.
+    fn store(&self, line: &str, input: &str) {
+        self.produce(line, &input.replace("SECRET", SECRET));
+        assert!(!self.copies().is_empty(), "the search finds nothing");
+    }
+
+    fn until_erased(&self) {
+        // The second search covers a file that was written behind the first.
+        self.runtime.block_on(until("the erasure", || async {
+            self.copies().is_empty() && self.copies().is_empty()
+        }));
+    }
+}
+
+#[test]
+fn deleted_topic_is_erased_on_every_node() {
+    let nodes = Nodes::start_with(3, check_often);
+    nodes.run_ok("topic create people");
+    nodes.store("produce people", "SECRET\n");
+    nodes.run_ok("topic delete people");
+    nodes.until_erased();
+}
+
+#[test]
+fn erasure_continues_after_a_crash() {
+    let nodes = Nodes::start_with(1, check_often);
+    for topic in ["deleted", "trimmed"] {
+        nodes.run_ok(&format!("topic create {topic}"));
+        nodes.store(&format!("produce {topic}"), "SECRET\nkept\n");
+    }
+    nodes.run_ok("topic trim trimmed --to 1");
+    nodes.run_ok("topic delete deleted");
+    nodes.kill(&[0]);
+    nodes.restart(&[0], || ());
+    nodes.until_erased();
+    assert_eq!(nodes.run_ok("consume trimmed"), "kept\n");
+}
+
+#[test]
+fn trim_within_a_batch_erases_only_the_events_before_its_offset() {
+    let nodes = Nodes::start_with(3, check_often);
+    nodes.run_ok("topic create people -p1");
+    nodes.store("produce people", "SECRET\nSECRET\nsecond\n");
+    nodes.produce("produce people", "third\n");
+    nodes.run_ok("topic trim people --to 2");
+    nodes.until_erased();
+    nodes.produce("produce people", "fourth\n");
+    nodes.kill(&[0, 1, 2]);
+    nodes.restart(&[0, 1, 2], || ());
+    assert_eq!(nodes.run_ok("consume people -f %o:%v,"), "2:second,3:third,4:fourth,");
+
+    nodes.store("produce people", "SECRET\n");
+    nodes.run_ok("topic trim people --to end");
+    nodes.until_erased();
+    nodes.run_ok("cluster health --wait");
+}
+
+#[test]
+fn erased_topic_can_still_be_tiered() {
+    let store = MemoryStore::new();
+    let with_store = tiered::with_store(&store);
+    let nodes = Nodes::start_with(1, move |config| {
+        with_store(config);
+        check_often(config);
+    });
+    nodes.run_ok("topic create people -p1");
+    nodes.store("produce people", "SECRET\nsecond\n");
+    nodes.runtime.block_on(async {
+        let client = nodes.cluster.client().await;
+        let transaction = client.transaction("import").begin().await.unwrap();
+        transaction.send("people", "aborted").await.unwrap().await.unwrap();
+        transaction.abort().await.unwrap();
+    });
+    nodes.produce("produce people", "third\n");
+    nodes.run_ok("topic trim people --to 1");
+    nodes.until_erased();
+    nodes.run_ok("topic alter people -cremote.storage.enable=true");
+    nodes.until_output("remote status -o json", r#""pending_start_offset": 5"#);
+    assert_eq!(nodes.run_ok("consume people"), "second\nthird\n");
+}
+
+#[test]
+fn tombstone_erases_the_values_of_its_key() {
+    let nodes = Nodes::start_with(1, check_often);
+    nodes.run_ok("topic create people -p1 -ccleanup.policy=compact -cmax.compaction.lag.ms=1s");
+    nodes.store("produce people -k 7", "SECRET\n");
+    nodes.produce("produce people --input json", r#"{"key": "7", "value": null}"#);
+    nodes.until_erased();
+}
+
+#[test]
+fn expired_segment_is_erased() {
+    let nodes = Nodes::start_with(1, check_often);
+    nodes.run_ok("topic create people -p1 -cretention.ms=1h");
+    nodes.store("produce people", "SECRET\n");
+    nodes.cluster.advance(std::time::Duration::from_hours(2));
+    nodes.until_erased();
+}
+
+#[test]
+fn cancelled_schedule_is_erased() {
+    let nodes = Nodes::start_with(3, check_often);
+    nodes.run_ok("topic create reminders");
+    nodes.produce("produce reminders --delay 1d --id other", "kept\n");
+    nodes.store("produce reminders --delay 1d --id reminder", "SECRET\n");
+    nodes.run_ok("schedule cancel reminder");
+    nodes.until_erased();
+    assert!(nodes.run_ok("schedule describe other").contains("kept"));
+}
+
+#[test]
+fn dead_letter_and_backup_remain_until_they_are_deleted_too() {
+    let nodes = Nodes::start_with(1, check_often);
+    nodes.run_ok("topic create people -p1");
+    nodes.run_ok("queue create mail --topic people");
+    nodes.store("produce people", "SECRET\n");
+    nodes.runtime.block_on(async {
+        let client = nodes.cluster.client().await;
+        let mut messages = client.queue("mail").limit(1).subscribe().await.unwrap();
+        let message = futures::StreamExt::next(&mut messages).await.unwrap().unwrap();
+        message.reject("no mailbox").await.unwrap();
+        nodes.cluster.expect_queue_finished("mail").await;
+    });
+    let backup = nodes.dir.path().join("backup");
+    nodes.run_ok(&format!("backup create {}", backup.display()));
+    nodes.run_ok("topic trim people --to end");
+    assert!(stdout(&nodes.run("consume mail.dead-letter")).contains(SECRET));
+    nodes.run_ok("topic trim mail.dead-letter --to end");
+    nodes.until_erased();
+    assert!(!files_with(&backup, SECRET).is_empty());
+}

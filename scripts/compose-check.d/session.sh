@@ -134,13 +134,12 @@ register_schema() {
     retry prints '"id":1' curl --json '{"schema": "\"string\""}' "$1/subjects/greetings-value/versions"
 }
 
-# Each node logs text, with the console's published address and one warning about its listeners.
+# Each node logs text, with the console's published address and no warning about its listeners.
 check_first_screen() {
     local n
     for n in 1 2 3; do
         retry grep "open the console at http://localhost:$((7414 + 10 * n))$" "node$n.log"
-        retry grep 'trusted network$' "node$n.log"
-        [ "$(grep -c 'trusted network' "node$n.log")" -eq 1 ]
+        [[ $(<"node$n.log") != *'other machines'* ]]
     done
 }
 

@@ -145,6 +145,20 @@ impl StoredBatch {
             && self.bytes().get(HEADER_BYTES..) == other.bytes().get(HEADER_BYTES..)
     }
 
+    /// Like [`Self::has_same_records`], but ignores the records before `offset`. Once they are trimmed,
+    /// a broker erases them from the batch.
+    pub fn has_same_records_from(&self, other: &Self, offset: i64) -> bool {
+        let topic = Arc::from("");
+        let retained = |batch: &Self| {
+            let mut events = batch.events(&topic, 0).ok()?;
+            events.retain(|event| event.offset >= offset);
+            Some(events)
+        };
+        let is_cut = self.first_offset() < offset && self.next_offset() == other.next_offset();
+        self.has_same_records(other)
+            || (is_cut && retained(self).is_some_and(|it| Some(it) == retained(other)))
+    }
+
     /// Builds a batch of records without keys, from their timestamps in milliseconds and their
     /// values. The error is a human-readable message.
     pub fn from_values(
@@ -349,5 +363,26 @@ impl Admin {
             to,
         };
         self.call(RetryMode::IfNotApplied, request).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_wire::batch::Compacted;
+
+    use super::*;
+
+    #[test]
+    fn batch_with_erased_records_is_the_same_only_after_them() {
+        let batch = |last: &str| {
+            StoredBatch::from_values(10, ["a", "b", last].map(|value| (0, value.into()))).unwrap()
+        };
+        let Ok(Compacted::Rebuilt(bytes)) = batch("c").0.compact(|it| it.offset >= 11, None) else {
+            panic!("no record was erased");
+        };
+        let erased = StoredBatch::parse(bytes).unwrap();
+        let is_same = |offset| batch("c").has_same_records_from(&erased, offset);
+        assert_eq!([10, 11, 12].map(is_same), [false, true, true]);
+        assert!(!batch("other").has_same_records_from(&erased, 11));
     }
 }

@@ -51,6 +51,12 @@ NAMES = {
     CLUSTER: ("kafka-cluster",),
     TRANSACTION: ("*", "*", *TRANSACTIONAL_IDS),
 }
+CHECKED = {
+    TOPIC: (2, 3, 4, 5, 6, 7, 8, 10, 11),
+    GROUP: (2, 3, 6, 8, 10, 11),
+    CLUSTER: (2, 5, 7, 8, 9, 10, 11, 12),
+    TRANSACTION: (2, 4, 8),
+}
 PREFIXES = ("orders", "orders.", "o", "b", "billing.", "__")
 HOSTS = ("127.0.0.1", "0:0:0:0:0:0:0:1", "192.0.2.1")
 DENIED = {29: "topic denied", 30: "group denied", 31: "cluster denied", 53: "transactional id denied"}
@@ -67,6 +73,10 @@ def random_acl(generator: random.Random) -> Acl:
     is_prefix = resource_type != CLUSTER and generator.random() < 0.4
     user = generator.choice((*USERS, *USERS, "*"))
     permission = DENY if generator.random() < 0.2 else ALLOW
+    operation = generator.choice((2, 2, 3, *OPERATIONS))
+    # Highwater rejects a deny rule for an operation that no request checks.
+    if operation not in CHECKED[resource_type]:
+        permission = ALLOW
     # Highwater has no super users, so a deny rule for all users must spare the administrator's address.
     has_host = generator.random() < 0.25 or (user, permission) == ("*", DENY)
     return Acl(
@@ -75,7 +85,7 @@ def random_acl(generator: random.Random) -> Acl:
         PREFIXED if is_prefix else LITERAL,
         f"User:{user}",
         generator.choice(HOSTS) if has_host else "*",
-        generator.choice((2, 2, 3, *OPERATIONS)),
+        operation,
         permission,
     )
 

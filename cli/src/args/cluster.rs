@@ -253,11 +253,12 @@ pub(crate) struct LostEvents {
 
 #[derive(Debug, Args)]
 pub(crate) struct ClusterInit {
-    /// Where to write the files.
-    pub(crate) directory: std::path::PathBuf,
     /// The name or IP address of each node, by which clients and the other nodes reach it.
     #[arg(required = true, value_name = "HOST")]
     pub(crate) hosts: Vec<String>,
+    /// Where to write the files.
+    #[arg(long = "dir", value_name = "DIR", default_value = "highwater")]
+    pub(crate) directory: std::path::PathBuf,
     /// A further name by which clients reach the nodes, such as a load balancer's; may be repeated.
     #[arg(long = "name", value_name = "HOST")]
     pub(crate) names: Vec<String>,

@@ -91,7 +91,9 @@ fn random_acl(random: &mut SmallRng) -> Acl {
     let is_group = user != "*" && random.random_bool(0.1);
     let principal_type = if is_group { "Group" } else { "User" };
     let mut acl = Acl::allow(format!("{principal_type}:{user}"), operation, resource_type, name);
-    acl.is_deny = !is_group && random.random_bool(0.4);
+    // Brokers reject the deny rules that would mislead.
+    let is_checked = matches!(operation, AclOperation::All | AclOperation::Describe);
+    acl.is_deny = !is_group && is_checked && !name.contains('*') && random.random_bool(0.9);
     // `ada` must stay an administrator.
     acl.is_deny &= (user, resource_type) != ("*", AclResourceType::Cluster);
     let is_all_topics = (resource_type, name) == (AclResourceType::Topic, "*");

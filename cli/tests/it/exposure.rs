@@ -111,6 +111,12 @@ fn permission_that_can_match_nothing_is_rejected() {
         "acl add --principal shop --deny read --topic orders* --host 10.0.0.1",
         "acl add --principal shop --deny read --topic orders --host 10.0.0.0/8",
         "acl add --principal Group:contractors --deny read --topic orders",
+        "acl add --principal shop --deny read --topic orders --host 0.0.0.0",
+        "acl add --principal team-* --deny read --topic orders",
+        "acl add --principal shop --deny write --queue charges",
+        "acl add --principal shop --deny cluster-action --topic orders",
+        "acl add --principal shop --deny read --group hr.*",
+        "acl add --principal shop --deny read --group * --prefixed",
     ] {
         assert!(!nodes.run(line).status.success(), "{line}");
     }
@@ -140,8 +146,8 @@ fn topics_do_not_share_schedule_ids() {
 async fn init_writes_a_secured_cluster_that_can_grow() {
     let dir = tempfile::tempdir().unwrap();
     let (root, files) = (dir.path(), dir.path().join("cluster"));
-    run_ok(root, &format!("cluster init {} a b c", files.display()));
-    run_ok(root, &format!("cluster init {} d a", files.display()));
+    run_ok(root, &format!("cluster init --dir {} a b c", files.display()));
+    run_ok(root, &format!("cluster init --dir {} d a", files.display()));
     assert_eq!([mode(&files.join("ca.key")), mode(&files.join("a/node.key"))], [0o600; 2]);
     let internal = ["a", "b", "c", "d"].map(|host| (host, free_address()));
     let mut brokers = Vec::new();

@@ -116,7 +116,7 @@ const ACCESS: &str = r#"
     profile use dev
     profile list
     profile delete dev => {"name": "dev", "deleted": true}
-    cluster init DIR/nodes node-1 node-2 node-3
+    cluster init --dir DIR/nodes node-1 node-2 node-3
     completion bash
     version"#;
 

@@ -144,6 +144,14 @@ impl Resource<'_> {
 }
 
 impl<'a> Resource<'a> {
+    /// Whether any request checks `operation` on this type of resource.
+    pub fn is_checked_for(self, operation: Operation) -> bool {
+        let own = [Right::Ask, Right::Admin].map(|permission| permission.operations(self.kind()));
+        operation == Operation::ALL
+            || self.operations().contains(&operation)
+            || own.iter().any(|it| it.contains(&operation))
+    }
+
     /// Returns the share group that owns this resource, if it is a queue named `GROUP:TOPIC`.
     pub fn share_group(self) -> Option<Self> {
         let Self::Queue(name) = self else { return None };

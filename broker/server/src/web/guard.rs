@@ -19,6 +19,7 @@ use super::cors::{self, CrossOrigin};
 use super::http_error::HttpError;
 use super::reconnect::StreamRequest;
 use super::{Site, Web, schemas};
+use crate::net::Connection;
 
 /// The security headers on every response. Pages load resources and scripts only from this origin.
 const HEADERS: [(HeaderName, &str); 7] = [
@@ -133,6 +134,9 @@ pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: N
     });
     let stream_request = StreamRequest::of(method, headers).filter(|_| web.site == Site::Console);
     let traced = web.service.traces.start_span(headers);
+    let connection = request.extensions().get::<Connection>();
+    let accepts_secrets =
+        connection.is_some_and(|it| web.service.authentication().accepts_secrets(it));
     let mut response = match (allowed, &traced) {
         (Ok(()), _) if is_preflight => cors::preflight(request.headers()),
         (Ok(()), None) => next.run(request).await,
@@ -150,7 +154,9 @@ pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: N
         // Metrics and traces record the error, even if it is sent in a stream.
         status = rendered.status();
         response = stream_request.and_then(|it| it.retry_later(&error)).unwrap_or(rendered);
-        for name in [header::ALLOW, header::RETRY_AFTER, header::WWW_AUTHENTICATE] {
+        // A challenge would make a browser send a password, also without encryption.
+        let challenge = accepts_secrets.then_some(header::WWW_AUTHENTICATE);
+        for name in [header::ALLOW, header::RETRY_AFTER].into_iter().chain(challenge) {
             if let Some(value) = head.headers.get(&name) {
                 response.headers_mut().insert(name, value.clone());
             }

@@ -13,8 +13,7 @@ use std::time::Duration;
 use highwater_storage::SegmentInfo;
 use tokio::sync::oneshot;
 
-use super::compaction_policy::GainMin;
-use super::compaction_policy::{CompactionTriggers, receive};
+use super::compaction_policy::{CompactionTriggers, GainMin, receive};
 use super::compactor::{Compactor, PassError};
 use crate::replica::handle::PartitionHandle;
 use crate::replica::runtime::input::{Input, Queue};
@@ -54,8 +53,10 @@ impl Sweeper {
     pub(crate) fn check(&mut self, compactor: &mut Compactor<'_>, replicas: &[PartitionHandle]) {
         let config = compactor.config;
         let is_urgent = config.disk.is_nearly_full();
+        // The first check sweeps, so that frequent restarts cannot postpone an erasure.
+        let is_due = is_urgent || self.checks.is_multiple_of(CHECKS_PER_SWEEP);
         self.checks += 1;
-        if !is_urgent && !self.checks.is_multiple_of(CHECKS_PER_SWEEP) {
+        if !is_due {
             return;
         }
         let may_measure = is_urgent || config.clock.monotonic() >= self.measure_from;
@@ -63,7 +64,10 @@ impl Sweeper {
         let previous = std::mem::take(&mut self.observations);
         for replica in replicas.iter().filter(|replica| replica.quarantined().is_none()) {
             let group = replica.shared.group;
-            let mut seen = previous.get(&group).copied().unwrap_or_default();
+            let mut seen = previous.get(&group).copied().unwrap_or_else(|| Observation {
+                trimmed_to: replica.shared.view.borrow().trimmed_to,
+                ..Observation::default()
+            });
             sweep.free_log(replica, seen.active);
             let gain_min =
                 replica.shared.compaction_triggers.lock().gain_min.filter(|_| may_measure);
@@ -114,7 +118,8 @@ impl Sweep<'_, '_> {
     }
 
     /// Rewrites the segment that still holds records from below `trimmed_to`, which the previous sweep
-    /// saw. By then, further trims of a busy partition have usually dropped that segment whole.
+    /// saw, if there was one. By then, further trims of a busy partition have usually dropped that
+    /// segment whole.
     fn erase_trimmed(
         &mut self,
         replica: &PartitionHandle,

@@ -8,8 +8,8 @@ use highwater_wire::internal::RightImage;
 use highwater_wire::typed::excerpt;
 
 use super::Authorizer;
-use crate::access::rights::{ANY, QUEUE, TOPIC};
-use crate::access::{GROUP_PREFIX, USER_PREFIX};
+use crate::access::rights::{ANY, Operation, QUEUE, TOPIC};
+use crate::access::{GROUP_PREFIX, Resource, USER_PREFIX};
 use crate::cluster::is_legal_in_name;
 use crate::error::BrokerError;
 use crate::service::error::invalid;
@@ -29,8 +29,35 @@ fn why_unmatchable(rule: &RightImage) -> Option<String> {
             "'{}' can match nothing: give one name of letters, digits, '.', '_' and '-', or one prefix",
             rule.name
         ))
-    } else if rule.host != ANY && address.parse::<IpAddr>().is_err() {
+    } else if rule.host != ANY && !address.parse::<IpAddr>().is_ok_and(|it| !it.is_unspecified()) {
         Some(format!("the host '{}' can match nothing: give one IP address, or '*'", rule.host))
+    } else {
+        None
+    }
+}
+
+/// Returns why a deny rule would not deny what it seems to. The same mistake in an allow rule grants
+/// too little, which its user notices, and Kafka's tools create such rules.
+fn why_denial_misleads(rule: &RightImage) -> Option<String> {
+    let resource = Resource::of_kind(rule.kind, &rule.name)?;
+    let operation = Operation(rule.operation);
+    let is_wildcard = !rule.is_prefix && rule.name == ANY;
+    let (_, principal) = rule.principal.split_once(':')?;
+    if !resource.is_checked_for(operation) {
+        Some(format!(
+            "no request needs {} on {resource}, so the rule would deny nothing",
+            operation.name()
+        ))
+    } else if rule.name.contains(ANY) && !is_wildcard {
+        Some(format!(
+            "'*' is a wildcard only as a whole name, not in '{}': use a prefixed rule without it",
+            excerpt(&rule.name)
+        ))
+    } else if principal.ends_with(ANY) && principal != ANY {
+        Some(format!(
+            "a principal cannot be a prefix: give one rule for each name that '{}' stands for",
+            excerpt(principal)
+        ))
     } else {
         None
     }
@@ -70,7 +97,9 @@ impl Authorizer {
             let unmatched = unmatched.map(|why| {
                 format!("a rule for {} would match no client: {why}", excerpt(&rule.principal))
             });
-            unmatched.or_else(|| why_unmatchable(rule))
+            unmatched
+                .or_else(|| why_unmatchable(rule))
+                .or_else(|| why_denial_misleads(rule).filter(|_| rule.is_denied))
         };
         rules.iter().find_map(why_ineffective).map_or(Ok(()), |why| Err(invalid("right", why)))
     }

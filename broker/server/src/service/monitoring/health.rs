@@ -194,7 +194,8 @@ impl MonitoringService {
         found.extend(self.node.rollback_notice().map(|cause| {
             Kind::UpgradeUnfinalized.of_cluster(cause).remedy([Step::Run("cluster finalize")])
         }));
-        found.extend(is_open(&view).then(|| {
+        let serves_strangers = is_open(&view) && self.config.needs_authorization().is_none();
+        found.extend(serves_strangers.then(|| {
             Kind::AuthorizationOff
                 .of_cluster("any client that can reach this cluster has full access")
                 .advise("run 'broker-cli auth on' to require credentials (docs/security.md)")

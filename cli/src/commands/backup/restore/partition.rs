@@ -183,7 +183,8 @@ impl Target<'_> {
         while from < to {
             let fetched = self.fetch(Start::Offset(from), REQUEST_BYTES).await?;
             for actual in fetched.batches.iter().filter(|batch| is_compared(batch)) {
-                if !next_saved().await?.is_some_and(|saved| saved.has_same_records(actual)) {
+                let saved = next_saved().await?;
+                if !saved.is_some_and(|saved| saved.has_same_records_from(actual, from)) {
                     return Ok(false);
                 }
             }

@@ -413,7 +413,7 @@ step_chaos() {
 # All features at once, checked against a ledger after each of the rounds $1.
 run_combined() { NO_BUILD=1 scripts/chaos --clients combined --seed 1 --steps "$1"; }
 step_combined() {
-    local rounds=evolve_schema+add_partitions+change_permissions+read_errors+no_permission
+    local rounds=evolve_schema+add_partitions+change_permissions+erase+read_errors+no_permission
     # No other workload has queues, so they meet the faults here.
     is_brief || rounds+=,transfer_leaders+kill_leader+cut_leader+pause_one
     run_combined "$rounds"

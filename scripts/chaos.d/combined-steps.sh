@@ -11,6 +11,7 @@
 #   events and schedules may repeat.
 # - change_filter: a queue gets three filters in turn. Its events wait until the next quiet point,
 #   so they also meet the round's other steps.
+# - erase: by the next quiet point, no file of a node may contain the deleted events.
 # - fill_disk: health and an alert must name the node, and all clients must make progress.
 # - clock_behind, clock_ahead, start_ahead: health and an alert must name the node, and an open
 #   transaction must survive.
@@ -18,7 +19,7 @@
 operations=(back_up restore fail_over grow shrink change_settings change_permissions evolve_schema
     add_partitions kill_workers fill_disk clock_behind clock_ahead start_ahead store_down store_hangs
     read_errors no_permission switch_over migrate roll_back_source copy_cluster copy_starts_first
-    recover_tiered change_filter reset_connections follow_remedies unstable_network)
+    recover_tiered change_filter reset_connections follow_remedies unstable_network erase)
 
 # Sets `choice` to one of the arguments.
 choose() { shift $((RANDOM % $#)); choice=$1; }
@@ -208,6 +209,11 @@ change_permissions() {
 evolve_schema() {
     say "  orders get a new schema version"
     workload operate evolve_schema
+}
+
+erase() {
+    say "  a topic, a schedule and part of a batch are deleted"
+    workload operate erase
 }
 
 # Leaves out the compacted topic, whose keys have to stay in their partitions.

@@ -93,7 +93,9 @@ fn random_acl(random: &mut SmallRng) -> Acl {
     let mut acl = Acl::allow(format!("{principal_type}:{user}"), operation, resource_type, name);
     // Brokers reject the deny rules that would mislead.
     let is_checked = matches!(operation, AclOperation::All | AclOperation::Describe);
-    acl.is_deny = !is_group && is_checked && !name.contains('*') && random.random_bool(0.9);
+    let is_plain =
+        !name.contains('*') && name == name.trim() && (user == "*" || USERS.contains(&user));
+    acl.is_deny = !is_group && is_checked && is_plain;
     // `ada` must stay an administrator.
     acl.is_deny &= (user, resource_type) != ("*", AclResourceType::Cluster);
     let is_all_topics = (resource_type, name) == (AclResourceType::Topic, "*");

@@ -160,4 +160,7 @@ fn dead_letter_and_backup_remain_until_they_are_deleted_too() {
     nodes.run_ok("topic trim mail.dead-letter --to end");
     nodes.until_erased();
     assert!(!files_with(&backup, SECRET).is_empty());
+    let new = nodes.dir.path().join("new-backup");
+    nodes.run_ok(&format!("backup create {}", new.display()));
+    assert!(files_with(&new, SECRET).is_empty());
 }

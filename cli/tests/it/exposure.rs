@@ -113,6 +113,8 @@ fn permission_that_can_match_nothing_is_rejected() {
         "acl add --principal Group:contractors --deny read --topic orders",
         "acl add --principal shop --deny read --topic orders --host 0.0.0.0",
         "acl add --principal team-* --deny read --topic orders",
+        "acl add --principal bob,eve --deny read --topic orders",
+        "acl add --principal User:User:bob --deny read --topic orders",
         "acl add --principal shop --deny write --queue charges",
         "acl add --principal shop --deny cluster-action --topic orders",
         "acl add --principal shop --deny read --group hr.*",

@@ -24,6 +24,7 @@ from .orders import Orders
 from .parcels import PythonParcels, TypeScriptParcels
 from .partner import Partner
 from .priority import Priority
+from .privacy import Privacy
 from .profiles import Profiles
 from .reports import Reports
 from .returns import Returns
@@ -82,6 +83,7 @@ class Workload:
             Partner(cluster, seed),
             Returns(cluster, seed),
             Vault(cluster, seed),
+            Privacy(cluster, seed),
             self.archive,
         ]
         self.mirrors = Mirrors(cluster, seed, self.features)

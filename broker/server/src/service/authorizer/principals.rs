@@ -9,7 +9,7 @@ use highwater_wire::typed::excerpt;
 
 use super::Authorizer;
 use crate::access::rights::{ANY, Operation, QUEUE, TOPIC};
-use crate::access::{GROUP_PREFIX, Resource, USER_PREFIX};
+use crate::access::{GROUP_PREFIX, Resource, USER_PREFIX, check_user_name};
 use crate::cluster::is_legal_in_name;
 use crate::error::BrokerError;
 use crate::service::error::invalid;
@@ -26,7 +26,7 @@ fn why_unmatchable(rule: &RightImage) -> Option<String> {
     let address = rule.host.split_once('%').map_or(&*rule.host, |(address, _)| address);
     if has_plain_name && !is_wildcard && !rule.name.bytes().all(is_legal_in_name) {
         Some(format!(
-            "'{}' can match nothing: give one name of letters, digits, '.', '_' and '-', or one prefix",
+            "'{}' can match nothing: give one name of letters, digits, '.', '_' and '-', or a prefixed rule",
             rule.name
         ))
     } else if rule.host != ANY && !address.parse::<IpAddr>().is_ok_and(|it| !it.is_unspecified()) {
@@ -42,7 +42,10 @@ fn why_denial_misleads(rule: &RightImage) -> Option<String> {
     let resource = Resource::of_kind(rule.kind, &rule.name)?;
     let operation = Operation(rule.operation);
     let is_wildcard = !rule.is_prefix && rule.name == ANY;
-    let (_, principal) = rule.principal.split_once(':')?;
+    // A certificate may name its user as Kafka does: `CN=app,OU=shop`.
+    let is_special = |name: &str| [ANY, "anonymous"].contains(&name) || name.contains('=');
+    let user = rule.principal.strip_prefix(USER_PREFIX).filter(|name| !is_special(name));
+    let is_padded = |text: &str| text != text.trim();
     if !resource.is_checked_for(operation) {
         Some(format!(
             "no request needs {} on {resource}, so the rule would deny nothing",
@@ -53,11 +56,12 @@ fn why_denial_misleads(rule: &RightImage) -> Option<String> {
             "'*' is a wildcard only as a whole name, not in '{}': use a prefixed rule without it",
             excerpt(&rule.name)
         ))
-    } else if principal.ends_with(ANY) && principal != ANY {
-        Some(format!(
-            "a principal cannot be a prefix: give one rule for each name that '{}' stands for",
-            excerpt(principal)
-        ))
+    } else if let Some(user) = user
+        && let Err(error) = check_user_name(user)
+    {
+        Some(format!("{:?} is not a valid user: {error}", excerpt(user)))
+    } else if is_padded(&rule.name) || rule.principal.split(':').any(is_padded) {
+        Some("a name in the rule begins or ends with whitespace".to_owned())
     } else {
         None
     }
@@ -101,7 +105,7 @@ impl Authorizer {
                 .or_else(|| why_unmatchable(rule))
                 .or_else(|| why_denial_misleads(rule).filter(|_| rule.is_denied))
         };
-        rules.iter().find_map(why_ineffective).map_or(Ok(()), |why| Err(invalid("right", why)))
+        rules.iter().find_map(why_ineffective).map_or(Ok(()), |why| Err(invalid("acl", why)))
     }
 
     /// Returns one warning for each reason why some of `principals` match no client.

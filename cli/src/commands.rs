@@ -322,6 +322,9 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
             health::check_safe_to_stop(session, &Stop::Rack(rack), wait).await
         }
         Cluster::Health { wait, .. } => health::health(session, wait).await,
+        Cluster::Recover { resume_cleanup: true, dry_run, .. } => {
+            topic::resume_cleanup(session, dry_run).await
+        }
         Cluster::Recover {
             topic,
             partition,

@@ -58,14 +58,20 @@ pub struct Copies {
     pub uploaded: Option<UploadedCopy>,
     /// Why the store's contents are unknown, if they are.
     pub store_error: Option<String>,
-    /// What a recovery from each node with a usable copy does. For the metadata, only copies that
-    /// are damaged or in conflict have a plan.
+    /// What a recovery from each node with a usable copy does.
     pub plans: Vec<RecoveryPlan>,
     /// For a listing of the metadata's copies: what the responding node's metadata lacks.
     pub unknown_uploads: Vec<UnknownUploads>,
     /// Why the group needs no recovery, so that one from any copy would be rejected. Brokers before
     /// version 0.6.0 never set it.
     pub rejection: Option<String>,
+    /// The node to recover from, unless the operator names another.
+    pub chosen_node: Option<u64>,
+    /// Why no node is chosen.
+    pub obstacle: Option<String>,
+    /// The nodes that are still reading their copy or recovering the group. Until they have finished,
+    /// nothing else is known, so repeat the call.
+    pub busy_nodes: Vec<u64>,
 }
 
 /// One node's copy of a partition or of the cluster's metadata.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use highwater_wire::epochs::may_span_recovery;
 use highwater_wire::v1;
 use tonic::Code;
 
@@ -65,6 +66,12 @@ pub struct RecoveryPlan {
     pub conflict_offset: Option<i64>,
     /// Whether the node leads the side of a conflict that keeps serving.
     pub is_serving: bool,
+    /// Why the copy may lack acknowledged events, if `warnings` cannot say which.
+    pub caveat: Option<String>,
+    /// The nodes whose copies have more.
+    pub more_complete_nodes: Vec<u64>,
+    /// In a conflict, a node on the other side from which a recovery is possible.
+    pub alternative_node: Option<u64>,
 }
 
 /// Partitions that have objects in the store, but are not in a node's metadata.
@@ -114,6 +121,7 @@ impl Admin {
             response => response?.into_inner(),
         };
         let non_empty = |text: String| (!text.is_empty()).then_some(text);
+        let non_zero = |node: u64| (node != 0).then_some(node);
         let ranges = |all: &[v1::LostOffsets]| all.iter().map(|it| it.start..it.end).collect();
         let plans = response.plans.into_iter().map(|plan| RecoveryPlan {
             node: plan.node_id,
@@ -126,6 +134,9 @@ impl Admin {
             withheld: ranges(&plan.withheld),
             conflict_offset: plan.conflict_offset,
             is_serving: plan.is_serving,
+            caveat: non_empty(plan.caveat),
+            more_complete_nodes: plan.more_complete_node_ids,
+            alternative_node: non_zero(plan.alternative_node_id),
         });
         let unknown = response.unknown_uploads.into_iter().map(|unknown| UnknownUploads {
             topic_id: unknown.topic_id,
@@ -143,6 +154,9 @@ impl Admin {
             plans: plans.collect(),
             unknown_uploads: unknown.collect(),
             rejection: non_empty(response.rejection),
+            chosen_node: non_zero(response.chosen_node_id),
+            obstacle: non_empty(response.obstacle),
+            busy_nodes: response.busy_node_ids,
             ..Copies::of_replicas(response.replicas.unwrap_or_default())
         })
     }
@@ -159,6 +173,14 @@ impl Lost<'_> {
 }
 
 impl Copies {
+    /// Whether the group has been recovered from the copy on `node` since the listing `before`.
+    pub fn is_recovered_since(&self, before: &Self, node: u64) -> bool {
+        let earlier = before.copies.iter().map(|copy| copy.leader_epoch).max().unwrap_or(0);
+        self.copies
+            .iter()
+            .any(|copy| copy.node == node && may_span_recovery(earlier, copy.leader_epoch))
+    }
+
     pub(crate) fn of_replicas(response: v1::RecoverResponse) -> Self {
         let copy = |copy: v1::ReplicaCopy| ReplicaCopy {
             node: copy.node_id,
@@ -173,6 +195,9 @@ impl Copies {
             silent_nodes: response.silent_node_ids,
             uploaded: None,
             rejection: None,
+            chosen_node: None,
+            obstacle: None,
+            busy_nodes: Vec::new(),
             store_error: None,
             plans: Vec::new(),
             unknown_uploads: Vec::new(),

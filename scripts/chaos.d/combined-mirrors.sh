@@ -86,6 +86,7 @@ promote_standby() {
     say "  the clients stop, and the standby is promoted"
     workload drain
     workload operate cancel_ticks
+    admin schedule cancel --topic accounts
     workload backup_finished
     workload expect source_recorded
     workload expect verified

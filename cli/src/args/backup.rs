@@ -115,6 +115,8 @@ pub(crate) struct CreateBackup {
     pub(crate) transaction_wait: Duration,
     /// Exit with 4, after saving the run, if permissions may have hidden anything from it.
     #[arg(long, env = "HIGHWATER_BACKUP_REQUIRE_FULL", value_parser = BoolishValueParser::new())]
+    #[arg(value_name = "BOOL", num_args = 0..=1, require_equals = true, hide_possible_values = true)]
+    #[arg(action = clap::ArgAction::Set, default_value_t = true, default_missing_value = "true")]
     pub(crate) require_full: bool,
     /// Write the outcome to this file, for the textfile collector of Prometheus' node exporter.
     #[arg(long, value_name = "FILE", value_parser = path_parser())]

@@ -173,7 +173,7 @@ pub(crate) enum Cluster {
     ///
     /// A damaged copy keeps every intact event. A tiered partition continues from the object store
     /// if that has more. Without --from or --all, only lists the copies and what each would lose.
-    #[command(group = ArgGroup::new("lost").required(true).args(["partition", "all", "metadata"]))]
+    #[command(group = ArgGroup::new("lost").required(true).args(["partition", "all", "metadata", "resume_cleanup"]))]
     Recover {
         /// Topic name.
         topic: Option<String>,
@@ -197,6 +197,9 @@ pub(crate) enum Cluster {
         /// Recover the cluster's metadata instead of a partition.
         #[arg(long, conflicts_with_all = ["topic", "partition"])]
         metadata: bool,
+        /// Resume retention and compaction in all topics, which a recovery of the metadata has paused.
+        #[arg(long, conflicts_with_all = ["topic", "from"])]
+        resume_cleanup: bool,
         /// ID of the node to recover from. Data that only the lost replicas had is discarded.
         #[arg(long, value_name = "NODE")]
         from: Option<u64>,

@@ -91,6 +91,12 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
         copies.retain(|copy| !is_doubtful(copy));
         if !args.discard_events {
             check_nothing_is_lost(node, &copies)?;
+            for copy in &copies {
+                compare::read_partition(&admin, copy).await.map_err(|error| {
+                    Failure::from(error)
+                        .context(&format!("checking that {} is redundant", location(copy)))
+                })?;
+            }
         }
         // A replica that conflicts with its partition is listed before it is set aside.
         copies.retain(|copy| args.directory.is_some() || copy.directory.starts_with("set-aside/"));

@@ -4,13 +4,14 @@
 
 pub(super) mod all;
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
-use highwater_client::{Copies, Lost, RecoveryPlan, ReplicaCopy, UploadsChoice, escape};
+use highwater_client::{
+    Admin, AdminError, Code, Copies, Lost, RecoveryPlan, ReplicaCopy, UploadsChoice, escape,
+};
 use serde::Serialize;
 
-use super::Session;
+use super::{RETRY_BACKOFF, Session};
 use crate::failure::Failure;
 use crate::output::{self, human_bytes, list, table};
 
@@ -28,8 +29,8 @@ const INTERNAL_LOSSES: [(&str, &str); 4] = [
     ),
 ];
 
-/// How a recovery of the metadata can delete events of intact partitions.
-const METADATA_LOSS: &str = "If this undoes a change to a topic's retention or cleanup policy, the earlier setting deletes events; to review the settings before that, first restart the nodes with topics.retention_check_ms=1d";
+/// What follows a recovery of the metadata.
+const PAUSED_CLEANUP: &str = "retention and compaction are paused, because the topics' settings may have reverted; check them, and then run 'broker-cli cluster recover --resume-cleanup'";
 
 /// The output of `cluster recover`.
 #[derive(Debug, Serialize)]
@@ -207,8 +208,7 @@ pub(crate) async fn run(
     if from.is_some() && !topics.is_empty() {
         all::require_metadata(session, &admin).await?;
     }
-    // The client limits these calls, which can take longer than the session's timeout.
-    let copies = admin.recover_with(lost, None, choice).await;
+    let copies = list_copies(&admin, lost, choice).await;
     let context = format!("looking for copies of {name}");
     let copies = copies.map_err(|error| Failure::from(error).context(&context))?;
     let Some(from) = from else { return show(session, copies.into()) };
@@ -224,7 +224,7 @@ pub(crate) async fn run(
         return session.preview(&loss);
     }
     session.confirm(&loss)?;
-    let recovered = admin.recover_with(lost, Some(from), choice).await;
+    let recovered = recover(&admin, lost, from, choice, &copies).await;
     let mut recovered =
         recovered.map_err(|error| Failure::from(error).context(&format!("recovering {name}")))?;
     recovered.plans.retain(|plan| plan.node == from);
@@ -242,10 +242,58 @@ pub(crate) async fn run(
     };
     output::notice(&format!("{name} was recovered from {source}; {next}"));
     caveat(&recovered, from).iter().for_each(|caveat| output::notice(caveat));
+    if topics.is_empty() {
+        output::notice(PAUSED_CLEANUP);
+    }
     if plan_from(&recovered, from).is_some_and(|plan| sets_events_aside(plan, lost)) {
         output::notice(LOST_EVENTS_HINT);
     }
     show(session, recovered.into())
+}
+
+/// Lists a group's copies, once no node is reading or recovering it. That grows with the data, so the
+/// session's timeout does not apply.
+async fn list_copies(
+    admin: &Admin,
+    lost: Lost<'_>,
+    choice: UploadsChoice,
+) -> Result<Copies, AdminError> {
+    let mut reported = None;
+    loop {
+        let found = admin.recover_with(lost, None, choice).await?;
+        if found.busy_nodes.is_empty() {
+            return Ok(found);
+        }
+        if let Some(why) = found.rejection.as_ref().filter(|_| found.rejection != reported) {
+            let name = match lost {
+                Lost::Partition(topic, partition) => format!("{topic}/{partition}"),
+                _ => METADATA.to_owned(),
+            };
+            output::notice(&format!("waiting for {name}: {why}"));
+        }
+        reported = found.rejection;
+        tokio::time::sleep(RETRY_BACKOFF).await;
+    }
+}
+
+/// Recovers a group as `planned`. The rewrite of a large copy outlasts the request, so after an error
+/// the copies show whether it has succeeded.
+async fn recover(
+    admin: &Admin,
+    lost: Lost<'_>,
+    from: u64,
+    choice: UploadsChoice,
+    planned: &Copies,
+) -> Result<Copies, AdminError> {
+    match admin.recover_with(lost, Some(from), choice).await {
+        Err(error) if error.code() != Code::InvalidArgument => {
+            match list_copies(admin, lost, choice).await {
+                Ok(found) if found.is_recovered_since(planned, from) => Ok(planned.clone()),
+                _ => Err(error),
+            }
+        }
+        outcome => outcome,
+    }
 }
 
 /// Returns the confirmation prompt for a recovery of `name`, which belongs to `topics`.
@@ -269,12 +317,6 @@ fn is_in_conflict(copies: &Copies) -> bool {
     copies.plans.iter().any(|plan| plan.conflict_offset.is_some())
 }
 
-/// Returns the copies that are readable or can be salvaged, the most complete first.
-fn usable(copies: &Copies) -> impl Iterator<Item = &ReplicaCopy> + Clone {
-    let is_salvageable = |node| plan_from(copies, node).is_some_and(|plan| plan.is_salvage);
-    copies.copies.iter().filter(move |copy| copy.damage.is_empty() || is_salvageable(copy.node))
-}
-
 /// Continues the confirmation prompt with what the broker's plan keeps and gives up.
 fn describe_plan(copies: &Copies, from: u64) -> String {
     let mut text = String::new();
@@ -294,52 +336,21 @@ fn describe_plan(copies: &Copies, from: u64) -> String {
     text
 }
 
-/// Returns why the copy on node `from` may lack acknowledged data, apart from unreachable nodes.
 fn caveat(copies: &Copies, from: u64) -> Option<String> {
-    // The plan says exactly what these lose.
-    if plan_from(copies, from).is_some_and(|it| it.is_salvage || it.conflict_offset.is_some()) {
-        return None;
-    }
-    let (readable, damaged): (Vec<_>, Vec<_>) =
-        copies.copies.iter().partition(|copy| copy.damage.is_empty());
-    let chosen = readable.iter().find(|copy| copy.node == from)?;
-    if chosen.is_set_aside {
-        return Some(format!(
-            "acknowledged data may be lost, because the copy on node {from} is incomplete or was replaced"
-        ));
-    }
-    if chosen.last_index == 0 && copies.uploaded.is_none() {
-        return Some(format!(
-            "acknowledged data may be lost, because the copy on node {from} is empty"
-        ));
-    }
-    // Beside a replica that is intact, a damaged copy is an older one.
-    let is_intact =
-        |node| readable.iter().any(|it| it.node == node && it.last_index > 0 && !it.is_set_aside);
-    let node = damaged.iter().find(|copy| !is_intact(copy.node))?.node;
-    Some(format!("acknowledged data may be lost, because a copy on node {node} cannot be read"))
-}
-
-/// Orders copies by how complete they are.
-fn rank(copy: &ReplicaCopy) -> (u64, u64) {
-    (copy.leader_epoch, copy.last_index)
+    plan_from(copies, from)?.caveat.clone()
 }
 
 /// Begins the confirmation prompt with the chosen copy.
 fn describe_choice(name: &str, from: u64, copies: &Copies) -> String {
-    let chosen = usable(copies).find(|copy| copy.node == from);
-    let better: BTreeSet<u64> = usable(copies)
-        .filter(|copy| chosen.is_none_or(|chosen| rank(copy) > rank(chosen)))
-        .map(|copy| copy.node)
-        .collect();
     let mut text = match plan_from(copies, from) {
         Some(plan) if plan.is_serving && !plan.continues_uploads => {
             format!("keeps the side of {name} that node {from} serves")
         }
         _ => format!("resets {name} to the copy on node {from}"),
     };
-    if !better.is_empty() && !is_in_conflict(copies) {
-        text += &format!(", although node {} has more data", list(&Vec::from_iter(better)));
+    if let Some(plan) = plan_from(copies, from).filter(|plan| !plan.more_complete_nodes.is_empty())
+    {
+        text += &format!(", although node {} has more data", list(&plan.more_complete_nodes));
     }
     text
 }
@@ -356,9 +367,7 @@ fn describe_loss(silent_nodes: &[u64], topics: &[&str]) -> String {
     for (_, loss) in INTERNAL_LOSSES.iter().filter(|(topic, _)| topics.contains(topic)) {
         text += &format!(". {loss}");
     }
-    if topics.is_empty() {
-        text += &format!(". {METADATA_LOSS}");
-    }
+
     text
 }
 

@@ -43,8 +43,8 @@ impl Nodes {
 
     fn segment(&self, index: usize, directory: &str) -> PathBuf {
         let entries = std::fs::read_dir(self.data_dirs[index].join(directory)).unwrap();
-        let mut paths = entries.map(|entry| entry.unwrap().path());
-        paths.find(|path| path.extension().is_some_and(|it| it == "log")).unwrap()
+        let paths = entries.map(|entry| entry.unwrap().path());
+        paths.filter(|path| path.extension().is_some_and(|it| it == "log")).min().unwrap()
     }
 
     fn damage_in(&self, index: usize, directory: &str, text: &str) {
@@ -158,6 +158,28 @@ fn a_salvage_loses_only_what_no_replica_has() {
     );
     let read = nodes.run("consume orders --offset 1 --until 2");
     assert_eq!(stderr(&read).matches("has lost the event at offset 1").count(), 1, "{read:?}");
+}
+
+#[test]
+fn copy_with_the_only_bytes_of_a_salvaged_batch_needs_consent_to_be_deleted() {
+    let nodes = Nodes::start(1);
+    nodes.run_ok("topic create orders -p 1");
+    nodes.produce("produce orders", "before\n");
+    nodes.produce("produce orders --idempotency-key one-batch", "flipped\nintact\n");
+    nodes.produce("produce orders", "after\n");
+    // A start empties the append journal, which would otherwise repair the segment.
+    nodes.kill(&[0]);
+    nodes.restart(&[0], || ());
+    nodes.kill(&[0]);
+    nodes.damage(0, "flipped");
+    nodes.restart(&[0], || {
+        nodes.until_output("cluster health", "broker-cli cluster recover --all");
+        nodes.run_ok("cluster recover --all");
+    });
+    assert_eq!(nodes.run_ok("consume orders"), "before\nafter\n");
+    let refused = nodes.run("cluster lost-events --delete --node 1");
+    assert!(stderr(&refused).contains("--discard-events"), "{refused:?}");
+    nodes.run_ok("cluster lost-events --delete --node 1 --discard-events");
 }
 
 #[test]
@@ -471,6 +493,28 @@ fn a_copy_is_not_called_redundant_while_its_partition_is_unreadable() {
 }
 
 #[test]
+fn copy_is_kept_if_all_replicas_have_the_same_unnoticed_damage() {
+    let nodes = Nodes::start_with(3, |config| config.storage.scrub_bytes_per_s = 0);
+    nodes.run_ok("topic create orders -p 1 -c segment.bytes=1MiB");
+    nodes.produce("produce orders", "first\n");
+    nodes.produce("produce orders", "flipped\n");
+    // Seals that segment, which a start then does not read.
+    for _ in 0..4 {
+        nodes.produce("produce orders", &format!("{}\n", "x".repeat(600_000)));
+    }
+    nodes.run_ok("cluster health --wait");
+    // A start empties the append journal, which would otherwise repair the segment.
+    nodes.kill(&[0, 1, 2]);
+    nodes.restart(&[0, 1, 2], || ());
+    nodes.kill(&[0, 1, 2]);
+    nodes.set_copy_aside(0);
+    (0..3).for_each(|index| nodes.damage(index, "flipped"));
+    nodes.restart(&[0, 1, 2], || ());
+    let refused = nodes.run("cluster lost-events --delete --node 1 --timeout 2s");
+    assert!(stderr(&refused).contains("is redundant"), "{refused:?}");
+}
+
+#[test]
 fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
     let nodes = Nodes::start(3);
     let create = |topic: &str, dead_node: u64| {
@@ -582,6 +626,7 @@ fn with_authorization_on_only_the_admin_socket_recovers_damaged_metadata() {
             assert!(!health.contains("- ok "), "{health}");
         });
         // The recovery has lost the change that turned authorization on.
-        nodes.runtime.block_on(until("the marker is removed", || async { !is_marked() }));
+        assert!(stdout(&local(&["auth", "status", "-o", "json"])).contains(r#""state": "on""#));
+        assert_eq!(nodes.run("topic list").status.code(), Some(4));
     }
 }

@@ -85,6 +85,23 @@ fn jobs_that_waited_through_a_change_of_the_filter_survive_a_promotion() {
 }
 
 #[test]
+fn promotion_waits_until_the_source_has_no_pending_schedule() {
+    let (source, target) = start();
+    let schedule = words("produce shop.orders --delay 100d --id reminder");
+    assert!(source.produce(&schedule, b"later\n").status.success());
+    run(&target, "mirror create old --topics shop.*");
+    wait_for_problem(&target, "1 pending schedule");
+    let refused = target.cli(&words("mirror promote old --yes"));
+    assert!(
+        !refused.status.success() && stderr(&refused).contains("pending schedule"),
+        "{refused:?}"
+    );
+    run(&source, "schedule cancel reminder");
+    wait_for(&target, "mirror describe old", |it| !it["problems"].to_string().contains("schedule"));
+    run(&target, "mirror promote old --yes --timeout 1m");
+}
+
+#[test]
 fn failover_names_what_was_never_copied_and_applies_no_stale_setting() {
     const FILE: &str = "topics: {shop.orders: {config: {retention.bytes: 1}}}\n\
                         schedules: {tick: {topic: shop.orders, every: 100d}}\n";

@@ -89,11 +89,40 @@ fn recovery_of_the_metadata_leaves_the_queues_of_a_running_partition_alone() {
     nodes.kill(&[1, 2]);
     nodes.runtime.block_on(until("the metadata is recovered", || async {
         let output = nodes.run("cluster recover --metadata --from 1");
-        output.status.success() && stderr(&output).contains("the earlier setting deletes events")
+        output.status.success() && stderr(&output).contains("--resume-cleanup")
     }));
     nodes.produce("produce orders", "second\n");
     assert_eq!(nodes.run_ok("consume --queue finished"), "second\n");
     assert_eq!(nodes.run_ok("consume --queue waiting"), "first\nsecond\n");
+}
+
+#[test]
+fn recovery_of_the_metadata_pauses_retention_and_compaction_until_they_are_resumed() {
+    let nodes = Nodes::start_with(3, |config| config.topics.retention_check_ms = 10);
+    let compacted = "-c cleanup.policy=compact -c max.compaction.lag.ms=1";
+    for (topic, settings) in [("orders", "-c retention.bytes=0"), ("users", compacted)] {
+        nodes.run_ok(&format!("topic create {topic} -p 1 -r 1 {settings}"));
+        nodes.run_ok(&format!("cluster move {topic} -p 0 --to 1"));
+    }
+    nodes.run_ok("cluster health --wait");
+    nodes.kill(&[1, 2]);
+    nodes.runtime.block_on(until("the metadata is recovered", || async {
+        nodes.run("cluster recover --metadata --from 1").status.success()
+    }));
+    nodes.run_ok(&format!("topic create new -p 1 -r 1 {compacted}"));
+    for topic in ["orders", "users", "new"] {
+        nodes.produce(&format!("produce {topic} --key-separator :"), "ada:1\nada:2\n");
+    }
+    let read = |topic: &str| nodes.run_ok(&format!("consume {topic}"));
+    nodes.runtime.block_on(until("a new topic is compacted", || async { read("new") == "2\n" }));
+    assert_eq!([read("orders"), read("users")], ["1\n2\n"; 2]);
+    assert!(stdout(&nodes.run("cluster health")).contains("are paused in 2 topics"));
+    assert!(stderr(&nodes.run("cluster recover --resume-cleanup --dry-run")).contains("deletes 2"));
+
+    nodes.run_ok("cluster recover --resume-cleanup");
+    nodes.runtime.block_on(until("the cleanup", || async {
+        [read("orders"), read("users")] == ["", "2\n"]
+    }));
 }
 
 #[test]

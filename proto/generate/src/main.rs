@@ -178,6 +178,7 @@ fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     // Few batches have these, and all of them are moved on the replication path.
     config.boxed(".highwater.internal.v1.PeerBatch.status");
     config.boxed(".highwater.internal.v1.PeerBatch.run");
+    config.boxed(".highwater.internal.v1.PeerBatch.piece");
     for name in NON_EXHAUSTIVE {
         config.type_attribute(format!(".highwater.v1.{name}"), "#[non_exhaustive]");
     }

@@ -11,6 +11,7 @@ pub const WARNING_KEY: &str = "highwater-warning";
 /// The keys of a topic's configuration through which a change can delete records.
 #[doc(hidden)]
 pub const DESTRUCTIVE_TOPIC_KEYS: &[&str] = &[
+    "cleanup.paused",
     "cleanup.policy",
     "delete.retention.ms",
     "min.compaction.lag.ms",

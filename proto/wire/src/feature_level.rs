@@ -142,3 +142,5 @@ pub const CURSOR_TIMES: u32 = 10;
 pub const ERASING_TRIMS: u32 = 10;
 /// Schedules of different topics may have the same ID.
 pub const SCHEDULE_IDS_BY_TOPIC: u32 = 10;
+/// Topics have the setting `cleanup.paused`, which a recovery of the metadata sets.
+pub const PAUSED_CLEANUP: u32 = 10;

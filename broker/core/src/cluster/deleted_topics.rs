@@ -60,7 +60,7 @@ impl Node {
         };
         let is_late = self.run_blocking(keep).await?;
         if is_late {
-            self.set_aside(group).await?;
+            self.fencing().set_aside(group).await?;
         }
         Ok(is_late)
     }

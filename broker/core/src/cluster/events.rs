@@ -57,7 +57,7 @@ impl Node {
                 hello.node_id, hello.boot_counter, known.boot_counter
             ));
         }
-        self.learn_fences(&hello.fences);
+        self.fencing().learn_fences(&hello.fences);
         inner.peers.record_level(hello.node_id, hello.feature_level);
         let PeerHello { clock_ms, cluster_time_ms, .. } = *hello;
         inner.cluster_clock.record_peer(hello.node_id, TimeReport { clock_ms, cluster_time_ms });
@@ -117,7 +117,7 @@ impl PeerEvents for Node {
             return;
         }
         batch.run.iter().for_each(|report| self.inner.runs.record(report));
-        self.learn_fences(&batch.fences);
+        self.fencing().learn_fences(&batch.fences);
         self.inner.fences.filter(&mut batch);
         self.learn_announcements(from, &batch);
         if let Some(status) = batch.status.take() {

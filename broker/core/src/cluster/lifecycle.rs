@@ -207,6 +207,7 @@ impl Node {
             claim: Default::default(),
             needs_authorization: extensions.needs_authorization,
             recovery_claims: RecoveryClaims::default(),
+            copy_readings: Default::default(),
             fences,
             replicas_behind: Mutex::default(),
             readiness: Readiness::default(),
@@ -247,12 +248,15 @@ impl Node {
         tasks.spawn(self.clone().join_loop(is_restart));
         tasks.spawn(self.clone().confirmation_loop());
         tasks.spawn(self.clone().authorization_marker_loop());
-        tasks.spawn(self.clone().fence_loop());
+        let node = self.clone();
+        tasks.spawn(async move { node.fencing().fence_loop().await });
         tasks.spawn(self.clone().search_loop());
         tasks.spawn(self.clone().foreign_cluster_loop());
         tasks.spawn(super::peers::claims::run(self.clone()));
-        tasks.spawn(self.clone().repair_loop());
-        tasks.spawn(self.clone().pull_loop(pulls));
+        let node = self.clone();
+        tasks.spawn(async move { node.repairs().repair_loop().await });
+        let node = self.clone();
+        tasks.spawn(async move { node.repairs().pull_loop(pulls).await });
         tasks.spawn(self.clone().move_loop());
         tasks.spawn(self.clone().throttle_loop());
         tasks.spawn(self.clone().membership_controller_loop());
@@ -314,7 +318,7 @@ impl Node {
 
     /// Opens the metadata replica. A corrupt or missing one is left for a repair or `cluster recover`.
     fn open_metadata_or_repair(&self) -> Result<(), StorageError> {
-        let opened = match self.is_replaced(METADATA_GROUP) {
+        let opened = match self.repairs().is_replaced(METADATA_GROUP) {
             // The node stopped before the replacement was installed.
             true => Err(superseded_metadata_error(&self.inner.config.data_dir)),
             false => self.open_metadata(),
@@ -402,7 +406,7 @@ impl Node {
         let work = async {
             let mut keeper = RunKeeper::new(&self);
             if is_restart {
-                self.query_all_nodes().await;
+                self.fencing().query_all_nodes().await;
                 keeper.resolve().await;
                 // Admits Raft traffic.
                 self.inner.fences.set_checked();
@@ -524,7 +528,7 @@ impl Node {
                         return self.fail_rejected(&outcome);
                     }
                     // If this node had been replaced, the command has made it a member again.
-                    if let Err(why) = self.adopt_assigned_metadata_replica().await {
+                    if let Err(why) = self.recovery().adopt_assigned_metadata_replica().await {
                         tracing::warn!(%why, "cannot switch to a new metadata replica yet; retrying");
                     }
                     if runs.is_current(boot_counter)

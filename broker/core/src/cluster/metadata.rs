@@ -789,8 +789,12 @@ mod tests {
         assert_eq!(topics(), 3);
         apply(&mut reopened, 6, create("kept", "kept", &[1]));
         assert_eq!(topics(), 3);
-        let recover =
-            internal::RecoverMetadata { node_id: 1, id_floor: 1 << 32, highest_node_id: 7 };
+        let recover = internal::RecoverMetadata {
+            node_id: 1,
+            id_floor: 1 << 32,
+            highest_node_id: 7,
+            ..Default::default()
+        };
         apply(&mut reopened, 7, Command::RecoverMetadata(recover));
         assert_eq!(topics(), 1);
     }

@@ -66,6 +66,7 @@ pub use proposals::commands::{check_partitions, command};
 pub use proposals::dry_run::DryRun;
 pub use recovery::set_aside::SetAsideCopies;
 pub use recovery::uploads::plan::{RecoveryPlan, SurvivingCopy};
+pub use recovery::{Recovery, Repairs};
 pub use registry::check_service_name;
 #[expect(deprecated, reason = "names of the first release are still names")]
 pub use registry::{Lease, Registry, Service, ServiceInstances};

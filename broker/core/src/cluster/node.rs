@@ -26,7 +26,6 @@ use super::peers::claim::Claim;
 use super::peers::in_sync::Announcements;
 use super::peers::leadership::Leadership;
 use super::peers::status_board::StatusBoard;
-
 use super::placement::loads::Surveys;
 use super::placement::report::ReportCache;
 use super::placement::stalls::MoveWatches;
@@ -34,6 +33,7 @@ use super::placement::throttle::Shaper;
 use super::readiness::Readiness;
 use super::recovery::claims::RecoveryClaims;
 use super::recovery::fences::Fences;
+use super::recovery::readings::Readings;
 use super::view::confirmation_state::Confirmation;
 use super::view::metadata_client::MetadataClient;
 use super::view::shared_view::SharedView;
@@ -79,6 +79,7 @@ pub(super) struct Inner {
     pub(super) needs_authorization: Option<String>,
     pub(super) fences: Fences,
     pub(super) recovery_claims: RecoveryClaims,
+    pub(super) copy_readings: Readings,
     /// Number of replicas still catching up after startup. Written by `startup_sync`.
     pub(super) replicas_behind: Mutex<Option<usize>>,
     pub(super) readiness: Readiness,
@@ -105,6 +106,32 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
+    /// Returns the other nodes with their addresses. Without metadata, these are the nodes known
+    /// when this one became a member.
+    pub(crate) fn other_nodes(&self) -> BTreeMap<NodeId, String> {
+        let metadata = self.metadata();
+        let mut nodes = self.inner.addresses.nodes(&metadata);
+        nodes.remove(&self.id());
+        nodes.into_iter().map(|(id, node)| (id, node.internal_address)).collect()
+    }
+
+    pub(crate) async fn run_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        match self.inner.deps.tasks.run_blocking(work).await {
+            Ok(done) => done,
+            // The runtime cancels the task only at shutdown, when this future is no longer polled.
+            Err(error) => std::panic::resume_unwind(error.into_panic()),
+        }
+    }
+
+    /// Whether the metadata applied here predates a recovery of the metadata group.
+    pub(crate) fn has_abandoned_metadata(&self) -> bool {
+        self.inner.fences.version() > 0
+            && self.inner.fences.is_abandoned(self.shared_view().metadata_index)
+    }
+
     /// Returns the node's id; 0 until the configuration, data directory, seed list or cluster
     /// provides one.
     pub fn id(&self) -> NodeId {

@@ -84,7 +84,8 @@ impl Node {
 
     /// Runs one pass. Returns false if it must be retried even without a metadata change.
     async fn reconcile(&self, metadata: Arc<Metadata>, last: &mut LastPass) -> bool {
-        if last.set_aside_at != Some(metadata.id_floor) && self.set_aside_abandoned(&metadata).await
+        if last.set_aside_at != Some(metadata.id_floor)
+            && self.fencing().set_aside_abandoned(&metadata).await
         {
             last.set_aside_at = Some(metadata.id_floor);
         }
@@ -224,7 +225,7 @@ impl Node {
             Ok(false) => return true,
             Err(_) => return false,
         }
-        if !matches!(self.has_fenced_replica(group), Ok(false)) {
+        if !matches!(self.fencing().has_fenced_replica(group), Ok(false)) {
             // A fenced replica must not be deleted. The next pass sets it aside.
             return false;
         }
@@ -418,7 +419,7 @@ impl Node {
             // Keep fenced replicas: they may hold acknowledged events that the recovery discarded.
             Ok::<_, highwater_storage::StorageError>(
                 may_delete(metadata, Some(partition), None, here)
-                    && !self.has_fenced_replica(partition.group)?,
+                    && !self.fencing().has_fenced_replica(partition.group)?,
             )
         };
         let mut removed = Vec::new();

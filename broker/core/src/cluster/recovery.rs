@@ -1,18 +1,21 @@
 //! Recovers a Raft group that has lost its majority or is in conflict, from a copy that an operator
 //! chooses.
 //!
-//! Without a conflict, recovery is rejected while the group could still elect a leader. Its steps
+//! `facts` collects what is known, `planner` decides, and this file executes the plan, in steps that
 //! are ordered so that a crash after any of them is safe.
 
 pub(super) mod claims;
 mod conflicts;
 mod copies;
+mod facts;
 pub(super) mod fences;
 pub(super) mod fencing;
 mod leaders;
 mod metadata;
 mod peers;
+mod planner;
 pub(super) mod pull;
+pub(super) mod readings;
 pub(super) mod repair;
 pub(super) mod replacement;
 mod salvage;
@@ -22,30 +25,26 @@ pub(super) mod uploads;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 use highwater_wire::epochs::RECOVERY_STEP;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
-    Fence, GetCopiesResponse, ReassignPartition, RecoverGroupRequest, UploadsContinuation,
+    Fence, ReassignPartition, RecoverGroupRequest, UploadsContinuation,
 };
 use highwater_wire::v1::{self, UploadsChoice};
 
-use self::conflicts::Conflict;
-use self::copies::FoundCopies;
-use self::leaders::Need;
+use self::claims::Claimant;
+use self::planner::{Decision, Facts, Need};
 use self::salvage::SalvagePlan;
-use self::uploads::plan::{RecoveryPlan, SurvivingCopy};
-use self::uploads::{Uploads, describe_plan};
-use self::voters::Voters;
-use super::metadata::Metadata;
+use self::uploads::Uploads;
+use self::uploads::plan::RecoveryPlan;
 use super::node::Node;
 use super::out_of_service::OutOfService;
-use super::placement::arriving;
+
 use super::placement::desired_replicas;
 use super::proposals::commands::command;
 use super::settings::partition_settings::partition_settings;
-use super::view::PartitionView;
+use super::view::{PartitionView, authorization_marker};
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
 use crate::findings::format_list;
@@ -59,72 +58,100 @@ struct LostGroup {
     partition: Option<PartitionView>,
 }
 
-/// What a recovery starts from.
-struct Situation {
-    lost: LostGroup,
-    found: FoundCopies,
-    voters: Voters,
-    uploads: Uploads,
-    conflict: Option<Conflict>,
+/// The recovery of Raft groups, as one node coordinates or executes it.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct Recovery<'a> {
+    node: &'a Node,
+}
+
+/// The repair of one node's replicas from those on the others.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct Repairs<'a> {
+    node: &'a Node,
+}
+
+/// One node's part in excluding the replicas that a recovery has abandoned.
+#[derive(Clone, Copy)]
+pub(crate) struct Fencing<'a> {
+    node: &'a Node,
 }
 
 impl Node {
-    /// Lists the copies of a partition, or of the metadata if `topic` is empty. If `from` is not 0,
-    /// also recovers the group from the best copy on that node, or from the object store if that has
-    /// more. Fails if that would give up uploaded events.
-    pub async fn recover(
-        &self,
-        topic: &str,
-        partition: u32,
-        from: NodeId,
-    ) -> Result<v1::RecoverResponse, BrokerError> {
-        let response =
-            self.recover_with(topic, partition, from, UploadsChoice::Unspecified).await?;
-        Ok(response.replicas.unwrap_or_default())
+    #[doc(hidden)]
+    pub fn recovery(&self) -> Recovery<'_> {
+        Recovery { node: self }
     }
 
-    /// Does what [`Self::recover`] does, with the operator's `choice`, and describes the uploads.
     #[doc(hidden)]
-    pub async fn recover_with(
-        &self,
+    pub fn repairs(&self) -> Repairs<'_> {
+        Repairs { node: self }
+    }
+
+    pub(crate) fn fencing(&self) -> Fencing<'_> {
+        Fencing { node: self }
+    }
+}
+
+impl Recovery<'_> {
+    /// Lists the copies of a partition, or of the metadata if `topic` is empty. If `from` is not 0,
+    /// also recovers the group from the best copy on that node, or from the object store if that has
+    /// more and `choice` allows it.
+    pub async fn run(
+        self,
         topic: &str,
         partition: u32,
         from: NodeId,
         choice: UploadsChoice,
     ) -> Result<v1::RecoveryServiceRecoverResponse, BrokerError> {
+        let wait_for = |nodes: Vec<NodeId>, why: String| {
+            let mut response = v1::RecoveryServiceRecoverResponse::default();
+            (response.busy_node_ids, response.rejection) = (nodes, why.clone());
+            if from == 0 { Ok(response) } else { Err(BrokerError::NotReady { why }) }
+        };
+        let group = self.resolve_lost_group(topic, partition)?.group;
         // A listing needs the claim too, or it would show the middle of another recovery.
-        let _claim = self.claim_recovery(self.resolve_lost_group(topic, partition)?.group).await?;
+        let _claim = match self.claim(group).await {
+            Ok(claim) => claim,
+            Err(Claimant::Running(node)) => {
+                return wait_for(
+                    vec![node],
+                    format!("node {node} is still running a 'cluster recover' for the group"),
+                );
+            }
+            Err(Claimant::Unresponsive(node)) => {
+                let why = format!(
+                    "node {node} may be running another 'cluster recover' for the group, but does not respond; wait for it, or restart that node"
+                );
+                return Err(BrokerError::NotReady { why });
+            }
+        };
         // The previous holder may have changed the assignment.
         let lost = self.resolve_lost_group(topic, partition)?;
-        let (found, uploads) =
-            futures::join!(FoundCopies::find(self, &lost), self.find_uploads(lost.group));
-        let conflict = Conflict::find(self, &lost, &found).await;
-        let voters = Voters::of(self, &lost, &found);
-        let mut situation = Situation { lost, found, voters, uploads, conflict };
-        let mut plans = situation.plan(self, choice).await;
-        let Situation { lost, found, voters, conflict, .. } = &situation;
-        let need = match conflict {
-            None => leaders::find_need(self, lost, found, voters).await,
-            Some(_) => Ok(Need::Lost),
+        let (facts, uploads) = facts::collect(self, &lost, choice).await;
+        let plans = match planner::decide(&facts) {
+            Decision::Plans(plans) => plans,
+            Decision::Wait(nodes) => {
+                let why = format!("node {} is still reading its copy", format_list(&nodes));
+                return wait_for(nodes, why);
+            }
         };
-        if let Ok(Need::Misassigned(_)) = need {
-            let warning = "may lose what is published while it runs, so stop the producers first";
-            plans.values_mut().for_each(|plan| plan.warnings.push(warning.to_owned()));
-        }
-        let rejection = need.as_ref().err().cloned();
         if from != 0 {
-            let need = need.map_err(recovery_error)?;
-            let plan = plans.get(&from).ok_or_else(|| {
+            let need = plans.need.as_ref().map_err(|why| recovery_error(why.clone()))?;
+            let plan = plans.by_node.get(&from).ok_or_else(|| {
                 recovery_error(format!("node {from} has no readable copy of the group's log"))
             })?;
-            self.execute_recovery(&situation, &need, from, plan).await?;
+            self.execute_recovery(&lost, &facts, &uploads, need, from, plan).await?;
         }
-        Ok(situation.describe(&plans, rejection))
+        Ok(facts::describe(facts, &uploads, plans))
     }
 
     async fn execute_recovery(
-        &self,
-        Situation { lost, found, uploads, conflict, .. }: &Situation,
+        self,
+        lost: &LostGroup,
+        Facts { found, conflict, .. }: &Facts,
+        uploads: &Uploads,
         need: &Need,
         from: NodeId,
         plan: &RecoveryPlan,
@@ -144,21 +171,20 @@ impl Node {
         let replica_id = match &lost.partition {
             Some(_) if kept.is_some() => 0,
             Some(partition) => self.assign_new_replicas(partition, need, from).await?,
-            None => self.check_versions_for_recovery().map(|()| 0)?,
+            None => self.node.recovery().check_versions_for_recovery().map(|()| 0)?,
         };
         let epochs = copies.iter().map(|copy| copy.leader_epoch);
         let highest = epochs.fold(uploads.highest_epoch(), u64::max);
-        let known = self.shared_view().leaders.get(&lost.group).map_or(0, |(_, epoch)| *epoch);
+        let known = self.node.shared_view().leaders.get(&lost.group).map_or(0, |(_, epoch)| *epoch);
         // The chosen copy may be older than an earlier recovery.
-        let recorded = self.metadata().log_history.recovery_epoch(lost.group);
-        let fenced = self.inner.fences.get(lost.group).leader_epoch;
+        let recorded = self.node.metadata().log_history.recovery_epoch(lost.group);
+        let fenced = self.node.inner.fences.get(lost.group).leader_epoch;
         let leader_epoch = highest.max(known).max(recorded).max(fenced) + RECOVERY_STEP;
-        // Committed offsets are rewound to there.
-        debug_assert!(plan.unchanged_to <= plan.end_offset, "{plan:?}");
+
         debug_assert!(kept.is_none() || plan.salvage.is_none(), "a damaged copy cannot serve");
         if lost.partition.is_some() {
             let gaps = plan.salvage.as_ref().map(SalvagePlan::gaps).unwrap_or_default();
-            self.record_recovery(lost.group, leader_epoch, plan.unchanged_to, gaps).await?;
+            self.node.record_recovery(lost.group, leader_epoch, plan.unchanged_to, gaps).await?;
         }
         let request = RecoverGroupRequest {
             group_id: lost.group,
@@ -167,6 +193,7 @@ impl Node {
             uploads: plan.continuation,
             salvage_from: plan.salvage.as_ref().map(|salvage| salvage.remote_to),
             keeps_members: kept.is_some(),
+            keeps_authorization: lost.partition.is_none() && found.has_authorization,
         };
         // Logged first, because the recovery continues if this request is cancelled.
         tracing::warn!(
@@ -177,30 +204,32 @@ impl Node {
             warnings = ?plan.warnings,
             "recovering a Raft group from the copy that an operator chose"
         );
-        if from == self.id() {
+        if from == self.node.id() {
             self.recover_here(&request).await?;
         } else {
-            let address = self.other_nodes().get(&from).cloned().unwrap_or_default();
-            let done = self.inner.deps.calls.recover_group(&address, request).await;
+            let address = self.node.other_nodes().get(&from).cloned().unwrap_or_default();
+            let done = self.node.inner.deps.calls.recover_group(&address, request).await;
             done.map_err(|error| BrokerError::NotReady { why: error.to_string() })?;
         }
         if let Some(conflict) = kept {
-            conflict.replace_quarantined(self, lost.group).await?;
+            conflict.replace_quarantined(self.node, lost.group).await?;
         }
         Ok(())
     }
 
-    fn resolve_lost_group(&self, topic: &str, partition: u32) -> Result<LostGroup, BrokerError> {
-        if self.inner.membership.cluster_id().is_empty() {
+    fn resolve_lost_group(self, topic: &str, partition: u32) -> Result<LostGroup, BrokerError> {
+        if self.node.inner.membership.cluster_id().is_empty() {
             // This node knows no others, so it would report that no copy is left.
-            return Err(BrokerError::NotReady { why: self.inner.membership.waiting_reason() });
+            return Err(BrokerError::NotReady { why: self.node.inner.membership.waiting_reason() });
         }
-        let all_nodes = || self.other_nodes().into_keys().chain([self.id()]).collect();
+        let all_nodes = || self.node.other_nodes().into_keys().chain([self.node.id()]).collect();
         if topic.is_empty() {
             return Ok(LostGroup { group: METADATA_GROUP, holders: all_nodes(), partition: None });
         }
-        let view = self.shared_member_view()?;
-        let Some(found) = view.topics.get(topic) else { return Err(self.unknown_topic(topic)) };
+        let view = self.node.shared_member_view()?;
+        let Some(found) = view.topics.get(topic) else {
+            return Err(self.node.unknown_topic(topic));
+        };
         let partition_view =
             usize::try_from(partition).ok().and_then(|at| found.partitions.get(at));
         let partition_view = partition_view.ok_or_else(|| BrokerError::UnknownPartition {
@@ -210,7 +239,7 @@ impl Node {
         })?;
         Ok(LostGroup {
             group: partition_view.group,
-            holders: match self.metadata().may_lack_move(partition_view) {
+            holders: match self.node.metadata().may_lack_move(partition_view) {
                 true => all_nodes(),
                 false => partition_view.holders(),
             },
@@ -220,56 +249,33 @@ impl Node {
 
     /// Returns the other nodes that may be recovering `group`. Nodes without metadata send no
     /// heartbeats, so for that group they need not count as alive.
-    fn recovery_peers(&self, group: GroupId) -> BTreeMap<NodeId, String> {
-        let nodes = self.other_nodes().into_iter();
-        nodes.filter(|(id, _)| group == METADATA_GROUP || self.is_alive(*id)).collect()
-    }
-
-    /// Lists this node's copies of a Raft group's log.
-    pub async fn copies_here(&self, group: GroupId) -> Vec<v1::ReplicaCopy> {
-        self.get_copies(group).await.copies
-    }
-
-    /// Handles `NodeService.GetCopies`.
-    #[doc(hidden)]
-    pub async fn get_copies(&self, group: GroupId) -> GetCopiesResponse {
-        let runs = &self.inner.runs;
-        if group != METADATA_GROUP
-            && (runs.has_gone_back() || runs.is_restored() || !copies::shares_metadata(self).await)
-        {
-            return GetCopiesResponse { awaits_replacement: true, ..GetCopiesResponse::default() };
-        }
-        let node = self.clone();
-        self.run_blocking(move || copies::describe(&node, group)).await.unwrap_or_else(|error| {
-            // An empty list would mean that this node has no copy.
-            let damage = error.to_string();
-            let copy = v1::ReplicaCopy { node_id: self.id(), damage, ..Default::default() };
-            GetCopiesResponse { copies: vec![copy], ..GetCopiesResponse::default() }
-        })
+    fn recovery_peers(self, group: GroupId) -> BTreeMap<NodeId, String> {
+        let nodes = self.node.other_nodes().into_iter();
+        nodes.filter(|(id, _)| group == METADATA_GROUP || self.node.is_alive(*id)).collect()
     }
 
     /// Assigns new replica ids on live nodes, `from` first, and returns the id on `from`. An
     /// interruption after this step is safe: a node replaces a replica only when the group has a
     /// quorum without it, so the old replicas stay, and resume once they form a majority.
     async fn assign_new_replicas(
-        &self,
+        self,
         partition: &PartitionView,
         need: &Need,
         from: NodeId,
     ) -> Result<ReplicaId, BrokerError> {
         let group = partition.group;
-        let metadata = self.metadata();
+        let metadata = self.node.metadata();
         let alive: Vec<NodeId> = metadata
             .active_nodes()
             .map(|node| node.id)
-            .filter(|node| self.is_alive(*node))
+            .filter(|node| self.node.is_alive(*node))
             .collect();
         let members = match need {
             Need::Lost => &[][..],
             Need::Misassigned(members) => members,
         };
         let holders = members.iter().copied().chain(partition.target_nodes()).chain(alive.clone());
-        let replicas_min = metadata.replicas_min(partition, self.inner.default_replicas);
+        let replicas_min = metadata.replicas_min(partition, self.node.inner.default_replicas);
         let replicas = partition.target_nodes().count();
         let mut nodes = vec![from];
         for node in holders.filter(|node| alive.contains(node)) {
@@ -290,8 +296,8 @@ impl Node {
             },
             cause: None,
         };
-        self.propose_command(command(Command::ReassignPartition(reassign))).await?;
-        let metadata = self.metadata();
+        self.node.propose_command(command(Command::ReassignPartition(reassign))).await?;
+        let metadata = self.node.metadata();
         let assigned = metadata
             .topics
             .partition(group)
@@ -300,44 +306,54 @@ impl Node {
     }
 
     /// Handles `NodeService.RecoverGroup`: recovers a Raft group from this node's copy.
-    pub async fn recover_here(&self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
+    pub async fn recover_here(self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
         // Spawn a task, so that a caller's timeout cannot leave the replica locked and half
         // replaced.
-        let (node, request) = (self.clone(), *request);
-        let recovery = self.inner.deps.tasks.spawn(async move {
+        let (node, request) = (self.node.clone(), *request);
+        let recovery = self.node.inner.deps.tasks.spawn(async move {
             let stopping = || BrokerError::NotReady { why: "the node is stopping".into() };
-            let recovered = node.inner.cancel.run_until_cancelled(node.recover_copy(&request));
+            let recovered =
+                node.inner.cancel.run_until_cancelled(node.recovery().recover_copy(&request));
             recovered.await.unwrap_or_else(|| Err(stopping()))
         });
         recovery.await.map_err(|error| BrokerError::Internal(error.to_string()))?
     }
 
-    async fn recover_copy(&self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
+    async fn recover_copy(self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
         let group = request.group_id;
-        let _claim = self.inner.recovery_claims.share(group);
+        let _claim = self.node.inner.recovery_claims.share(group);
         if request.keeps_members {
-            return conflicts::raise_epoch(self, group, request.leader_epoch).await;
+            return conflicts::raise_epoch(self.node, group, request.leader_epoch).await;
         }
         let first_replica_id = match group {
             METADATA_GROUP => {
                 // Check again, because a coordinating node on an older version skips this check.
-                self.check_versions_for_recovery()?;
-                self.next_id_floor()
+                self.node.recovery().check_versions_for_recovery()?;
+                if request.keeps_authorization {
+                    // On the disk, because a restart may have to finish the recovery.
+                    let inner = std::sync::Arc::clone(&self.node.inner);
+                    let marked = self.node.run_blocking(move || {
+                        authorization_marker::store(&*inner.deps.disk, &inner.config.data_dir, true)
+                    });
+                    marked.await.map_err(|error| BrokerError::Internal(error.to_string()))?;
+                }
+                self.node.recovery().next_id_floor()
             }
             _ => request.replica_id,
         };
         let fence = Fence { group_id: group, first_replica_id, leader_epoch: request.leader_epoch };
-        leaders::check_is_latest(self, fence)?;
+        leaders::check_is_latest(self.node, fence)?;
         // Chosen now, because after a pause of this node, none would count as alive.
         let peers = self.recovery_peers(group);
         let continuation = match request.uploads {
             Some(uploads) => Some(self.continuation(group, uploads).await?),
             None => None,
         };
-        let replicas = &self.inner.replicas;
+        let replicas = &self.node.inner.replicas;
         let lock = replicas.lock(group).await;
         // Assigning the new replica has cleared the failure of a directory that is gone.
-        let gone = || self.engine().lacks_directory(group).then(|| "its directory is gone".into());
+        let gone =
+            || self.node.engine().lacks_directory(group).then(|| "its directory is gone".into());
         let salvage = replicas.lasting_failure(group).or_else(gone).zip(request.salvage_from);
         let why = "its group is being recovered".to_owned();
         let quarantine = Quarantine { why, is_damage: false };
@@ -354,19 +370,19 @@ impl Node {
         drop(lock);
         outcome.map_err(|error| BrokerError::Internal(error.to_string()))?;
         if group == METADATA_GROUP {
-            self.finish_metadata_recovery().await?;
+            self.node.recovery().finish_metadata_recovery().await?;
         }
-        leaders::confirm_recovery(self, fence, peers.into_values()).await
+        leaders::confirm_recovery(self.node, fence, peers.into_values()).await
     }
 
     /// Adds what the metadata says about a partition that continues from the store.
     async fn continuation(
-        &self,
+        self,
         group: GroupId,
         uploads: UploadsContinuation,
     ) -> Result<Continuation, BrokerError> {
-        self.confirm_metadata().await?;
-        let metadata = self.metadata();
+        self.node.confirm_metadata().await?;
+        let metadata = self.node.metadata();
         let deleted = || BrokerError::NotReady { why: "the topic was deleted".into() };
         let (topic, partition, _) = metadata.topics.locate(group).ok_or_else(deleted)?;
         Ok(Continuation {
@@ -382,24 +398,24 @@ impl Node {
     ///
     /// `salvage` has the replica's damage, and the offset below which the store has its records.
     async fn become_sole_member(
-        &self,
+        self,
         fence: Fence,
         salvage: Option<(String, u64)>,
         continuation: Option<Continuation>,
     ) -> Result<(), ReplicaError> {
         let Fence { group_id: group, first_replica_id, leader_epoch } = fence;
-        let node = self.clone();
+        let node = self.node.clone();
         // A salvage may take long or fail, and a fence would have the damaged replica set aside.
         if salvage.is_none() {
-            self.raise_fence(fence).await?;
+            self.node.fencing().raise_fence(fence).await?;
         }
-        self.engine().take_out_of_service(group).await;
-        let best = self.run_blocking(move || best_copy(&node, group, salvage)).await?;
-        self.raise_fence(fence).await?;
+        self.node.engine().take_out_of_service(group).await;
+        let best = self.node.run_blocking(move || best_copy(&node, group, salvage)).await?;
+        self.node.fencing().raise_fence(fence).await?;
         let member = (first_replica_id, leader_epoch);
-        self.engine().recover_as_sole_member(group, &best, member, continuation).await?;
-        let node = self.clone();
-        self.run_blocking(move || node.reopen(group)).await
+        self.node.engine().recover_as_sole_member(group, &best, member, continuation).await?;
+        let node = self.node.clone();
+        self.node.run_blocking(move || node.reopen(group)).await
     }
 }
 
@@ -425,118 +441,6 @@ fn best_copy(
         node.engine().rewrite(group, salvage, &settings, remote_to, sources)
     });
     rewritten
-}
-
-impl Situation {
-    /// Returns what a recovery from each node with a usable copy would do.
-    async fn plan(&mut self, node: &Node, choice: UploadsChoice) -> BTreeMap<NodeId, RecoveryPlan> {
-        let Self { lost, found, voters, uploads, conflict } = self;
-        let candidates = found.candidates();
-        // Only objects that would replace local records, or continue them, decide anything.
-        let stored_to = uploads.end_offset();
-        let needed = candidates.iter().map(|(copy, history)| {
-            let is_behind = copy.end_offset.unsigned_abs() < stored_to;
-            let wanted =
-                history.salvage.as_ref().map(|it| salvage::wanted_from_store(it, stored_to));
-            let replaces_all = is_behind || history.store_conflict_offset.is_some();
-            history.local_start_offset..if replaces_all { stored_to } else { wanted.unwrap_or(0) }
-        });
-        let needed = needed.filter(|offsets| !offsets.is_empty());
-        let unverified = match needed.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)) {
-            Some(offsets) => uploads.verify(offsets).await,
-            None => None,
-        };
-        let complete_from = voters.complete_from(&candidates);
-        let mut plans = BTreeMap::new();
-        for (copy, history) in candidates {
-            let (leader_epoch, end_offset) = (copy.leader_epoch, copy.end_offset.unsigned_abs());
-            let surviving = SurvivingCopy { leader_epoch, end_offset, history };
-            let mut plan = node.plan_recovery(lost.group, uploads, &surviving, choice).await;
-            let history = &surviving.history;
-            // A conflict has its own description of what each side loses.
-            let may_lack_tail = conflict.is_none()
-                && complete_from.is_none_or(|it| (leader_epoch, copy.last_index) < it);
-            let mut survey = history.salvage.clone();
-            survey.iter_mut().for_each(|it| it.lacks_tail |= may_lack_tail);
-            match (&survey, &lost.partition) {
-                (Some(survey), Some(_)) => {
-                    // An abandoned history does not have this copy's records.
-                    let is_same = plan.warnings.is_empty();
-                    let stored_to =
-                        if is_same { uploads.intact_to(history.local_start_offset) } else { 0 };
-                    salvage::amend_partition(&mut plan, survey, stored_to);
-                }
-                (Some(survey), None) => salvage::amend_metadata(&mut plan, survey),
-                (None, Some(_)) if may_lack_tail => plan.warn_of_lost_tail(),
-                (None, _) => {}
-            }
-            let given_up = node.metadata().log_history.truncated_since(lost.group, leader_epoch);
-            if let Some(offset) =
-                given_up.filter(|it| *it < end_offset && plan.continuation.is_none())
-            {
-                plan.unchanged_to = plan.unchanged_to.min(offset);
-                plan.warnings.push(format!(
-                    "brings back the events from offset {offset} on that an earlier recovery gave up"
-                ));
-            }
-            let remote_to = plan.salvage.as_ref().map_or(0, |salvage| salvage.remote_to);
-            let relies_on = |it: &&Range<u64>| plan.continuation.is_some() || it.start < remote_to;
-            if let Some(offsets) = unverified.as_ref().filter(relies_on) {
-                let (first, last) = (offsets.start, offsets.end - 1);
-                plan.warnings
-                    .push(format!("has not verified the objects of offsets {first} to {last}"));
-            }
-            let arriving = lost.partition.iter().flat_map(arriving);
-            for dead in arriving.filter(|it| !node.is_alive(*it)) {
-                plan.warnings.push(format!("ends the move to node {dead}, which is down"));
-            }
-            let is_empty = copy.last_index == 0 || (history.salvage.is_some() && end_offset == 0);
-            if is_empty && lost.partition.is_some() {
-                let silent = &found.replicas.silent_node_ids;
-                plan.obstacle = empty_copy_obstacle(&node.metadata(), silent).or(plan.obstacle);
-            }
-            conflict.iter().for_each(|it| it.amend(&mut plan, copy.node_id, lost, found));
-            plans.insert(copy.node_id, plan);
-        }
-        plans
-    }
-
-    fn describe(
-        self,
-        plans: &BTreeMap<NodeId, RecoveryPlan>,
-        rejection: Option<String>,
-    ) -> v1::RecoveryServiceRecoverResponse {
-        let mut response = v1::RecoveryServiceRecoverResponse::default();
-        response.rejection = rejection.unwrap_or_default();
-        self.uploads.describe(&mut response);
-        for (node, plan) in plans {
-            let mut described = describe_plan(*node, plan);
-            if let Some(conflict) = &self.conflict {
-                described.conflict_offset =
-                    conflict.offset.or(conflict.store_offset).map(u64::cast_signed);
-                described.is_serving = conflict.serving == Some(*node);
-            }
-            if self.lost.partition.is_some() || self.conflict.is_some() || described.is_salvage {
-                response.plans.push(described);
-            }
-        }
-        response.replicas = Some(self.found.replicas);
-        response
-    }
-}
-
-/// Returns why a partition must not continue from an empty replica yet. A move or a removal creates
-/// one, and it may replace the others only once the operator has given up their `silent` nodes.
-fn empty_copy_obstacle(metadata: &Metadata, silent: &[NodeId]) -> Option<String> {
-    let active = metadata.active_nodes().map(|node| node.id);
-    let awaited: Vec<NodeId> = active.filter(|node| silent.contains(node)).collect();
-    (!awaited.is_empty()).then(|| {
-        format!(
-            "the replica is empty, and a node that may have the events does not respond; start \
-             it, or give it up with 'cluster add-node' or 'remove-node' for node {}",
-            format_list(&awaited)
-        )
-    })
 }
 
 fn recovery_error(why: String) -> BrokerError {

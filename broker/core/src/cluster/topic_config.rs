@@ -58,6 +58,8 @@ enum Kind {
     Text,
 }
 
+/// The setting that pauses retention and compaction.
+pub const CLEANUP_PAUSED: &str = "cleanup.paused";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DELETE: &str = "delete";
 const COMPACT: &str = "compact";
@@ -225,11 +227,16 @@ impl TopicConfig {
             record_bytes_max: u32::try_from(number("max.message.bytes")).unwrap_or_default(),
             compression: Compression::ALL.into_iter().find(|codec| codec.name() == compression),
             compact: policies.contains(COMPACT),
-            delete: policies.contains(DELETE),
+            delete: policies.contains(DELETE) && !is_cleanup_paused(config),
             delete_retention_ms: limit("delete.retention.ms").unwrap_or_default(),
             min_compaction_lag_ms: limit(MIN_COMPACTION_LAG).unwrap_or_default(),
         }
     }
+}
+
+/// Whether retention and compaction must leave the topic as it is.
+pub fn is_cleanup_paused(config: &BTreeMap<String, String>) -> bool {
+    config.get(CLEANUP_PAUSED).is_some_and(|value| value == "true")
 }
 
 /// Returns `max.compaction.lag.ms`, or `None` if there is no limit.
@@ -445,13 +452,16 @@ pub fn options() -> Vec<TopicOption> {
     options
 }
 
-/// Whether a key concerns replication or tiering. Each cluster has its own values for these, so a
-/// mirror does not copy them.
+/// Whether a key concerns replication, tiering or a recovery. Each cluster has its own values for
+/// these, so a mirror does not copy them.
 pub fn is_local(name: &str) -> bool {
     name.starts_with("remote.")
         || name.starts_with("local.retention.")
         || name.ends_with(".replication.throttled.replicas")
-        || matches!(name, kafka::MIN_INSYNC_REPLICAS | "unclean.leader.election.enable")
+        || matches!(
+            name,
+            CLEANUP_PAUSED | kafka::MIN_INSYNC_REPLICAS | "unclean.leader.election.enable"
+        )
 }
 
 /// Whether a change leaves all settings that a mirror copies as they are.

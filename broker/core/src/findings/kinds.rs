@@ -93,6 +93,7 @@ kinds! {
     // Other notices.
     OtherCluster = "other_cluster", Notice;
     TopicsFragile = "topics_fragile", Notice;
+    CleanupPaused = "cleanup_paused", Notice;
     SchedulesPaused = "schedules_paused", Notice;
     HiddenTransactionOpen = "hidden_transaction_open", Notice;
     GroupsNearLimit = "groups_near_limit", Notice;

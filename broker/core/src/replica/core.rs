@@ -64,7 +64,7 @@ mod state;
 #[cfg(any(test, feature = "test-util"))]
 mod test_access;
 #[cfg(test)]
-mod test_group;
+pub(crate) mod test_group;
 #[cfg(test)]
 mod transaction_model;
 #[cfg(test)]

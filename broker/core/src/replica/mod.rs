@@ -48,6 +48,8 @@ mod state;
 mod time_lookup;
 mod watch;
 
+#[cfg(test)]
+pub(crate) use self::core::test_group::Group as TestGroup;
 pub use self::core::{Appended, Quarantine, StateMachine};
 pub use self::core::{Conditions, Expectations, FirstSequence, ReplicaView, STATE_BYTES_MAX};
 pub use self::core::{MirrorAppend, MirrorPosition, RemoteChange};
@@ -58,6 +60,7 @@ pub(crate) use cleanup::compaction_policy::{
 };
 pub use cleanup::deletion::{Demands, RetentionSegment, deletable_to};
 pub use cleanup::retention::RetentionInputs;
+
 #[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use engine::{
     Engine, EngineConfig, NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError,

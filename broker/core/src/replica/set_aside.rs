@@ -16,7 +16,7 @@ use highwater_wire::internal::ReplicaState;
 use super::engine::Engine;
 use super::envelope::EntryKind;
 use super::files::checkpoint::ReplicaFiles;
-use super::files::directories::unless_corrupt;
+use super::files::directories::{SET_ASIDE, unless_corrupt};
 use super::state::marker::Outcome;
 use super::state::marker_entry::MarkerEntry;
 
@@ -51,6 +51,30 @@ impl Engine {
         let in_place = self.groups_on_disk()?.into_iter().filter(|group| is_retired(*group));
         directories.extend(in_place.map(|group| (group, format!("groups/{group}"))));
         Ok(directories)
+    }
+
+    /// Returns the Raft group of `directory`, if [`Self::retired_directories`] would list it. No other
+    /// path is accepted. Blocks.
+    pub(crate) fn retired_group(
+        &self,
+        directory: &str,
+        is_retired: impl Fn(u64) -> bool,
+    ) -> Result<Option<u64>, StorageError> {
+        let is_plain =
+            |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        let group = match directory.split_once('/').filter(|(_, name)| is_plain(name)) {
+            Some((SET_ASIDE, name)) => {
+                name.split_once('-').and_then(|(group, _)| group.parse().ok())
+            }
+            Some(("groups", name)) => name.parse().ok().filter(|group| is_retired(*group)),
+            _ => None,
+        };
+        let Some(group) = group else { return Ok(None) };
+        let path = self.inner.config.dir.join(directory);
+        let exists = self.disk().try_exists(&path);
+        Ok(exists
+            .map_err(|source| StorageError::Io { operation: "look up", path, source })?
+            .then_some(group))
     }
 
     /// Reads the state of a copy that [`Self::retired_directories`] has returned. Blocks.
@@ -105,6 +129,16 @@ impl Engine {
         let has_bytes =
             |name: &String| self.disk().open(&dir.join(name), 0).is_ok_and(|it| !it.is_empty());
         Ok(!names.iter().filter(is_later).any(has_bytes))
+    }
+
+    /// Whether a copy has damaged bytes at any of `offsets`, which may contain intact events. Blocks.
+    pub(crate) fn has_damage(
+        &self,
+        copy: &RetiredCopy,
+        offsets: Range<u64>,
+    ) -> Result<bool, StorageError> {
+        let Page { damaged, .. } = self.read_retired(copy, offsets.start)?;
+        Ok(damaged.first().is_some_and(|damage| damage.start < offsets.end))
     }
 
     /// Whether a copy has a committed event at any of `offsets`. Blocks.

@@ -86,7 +86,7 @@ const KINDS: [(Kind, &str, &str, bool); 27] = [
     (Kind::RetentionDeletes, "retention_deletes", MISSING, true),
     (Kind::FailedOver, "failed_over", UNKNOWN, false),
     (Kind::RetentionSuspended, "retention_suspended", NOTE, false),
-    (Kind::PendingSchedules, "pending_schedules", MISSING, false),
+    (Kind::PendingSchedules, "pending_schedules", MISSING, true),
     (Kind::RecentWrites, "recent_writes", UNKNOWN, false),
     (Kind::LocalOffsets, "local_offsets", NOTE, false),
     (Kind::Unchecked, "unchecked", UNKNOWN, false),

@@ -229,6 +229,35 @@ async fn dead_node_is_replaced_by_a_fresh_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn wiped_node_rejoins_by_itself_once_no_partition_needs_its_old_directory() {
+    let mut nodes = Nodes::start(|config| config.cluster_replace_after_ms = 1).await;
+    create(&nodes, 2, 3).await;
+    nodes.clients(0).publish("orders", 0, &["kept"]).await;
+    let single = v1::TopicServiceCreateRequest {
+        name: "single".into(),
+        partitions: 3,
+        replication_factor: 1,
+        config: Default::default(),
+    };
+    nodes.clients(0).topics().create(single).await.unwrap();
+    nodes.wait_for_replicas("single").await;
+    nodes.stop(2).await;
+    nodes.wipe(2);
+    nodes.run(2).await;
+    nodes.wait_until_blocked_by(2, &["broker-cli cluster add-node 3"]).await;
+
+    until("the deletion", async || {
+        let delete = v1::TopicServiceDeleteRequest { name: "single".into() };
+        nodes.clients(0).topics().delete(delete).await.is_ok()
+    })
+    .await;
+    soon("being a member again", nodes.broker(2).wait_ready()).await;
+    healthy(&nodes, 2).await;
+    nodes.transfer("orders", 0, 2).await;
+    assert_eq!(values(&nodes.fetch_all(2, "orders").await), ["kept"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn wiped_node_is_rejected_until_add_node() {
     let mut nodes = Nodes::start(|_| {}).await;
     create(&nodes, 2, 3).await;

@@ -281,7 +281,7 @@ fn require_full(run: &Run) -> Result<(), Failure> {
     let Some(hidden) = run.describe_hidden() else { return Ok(()) };
     let message = format!("run {} was saved, but may lack {hidden}", run.number);
     Err(Failure::new(Exit::NotAllowed, message).hint(
-        "grant the permissions that the warnings name, or omit --require-full (in the Helm chart, set backup.allowPartial)",
+        "grant the permissions that the warnings name, or add --require-full=false (in the Helm chart, set backup.allowPartial)",
     ))
 }
 

@@ -5,7 +5,9 @@
 
 use std::ops::Range;
 
-use highwater_client::{Admin, AdminError, SetAsideCopy, StoredBatch, reason};
+use highwater_client::{Admin, AdminError, SetAsideCopy, Start, StoredBatch, reason};
+
+const READ_BYTES: u32 = 4 << 20;
 
 /// What the partition has at the offsets of a copy's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +65,23 @@ pub(super) async fn lost_offset(admin: &Admin, copy: &SetAsideCopy) -> Result<Op
         }
     }
     Ok(damaged.iter().map(|it| it.start).min())
+}
+
+/// Reads the partition at all offsets of a copy. Its replicas may have the same damage, which no node
+/// notices until it reads there.
+pub(super) async fn read_partition(admin: &Admin, copy: &SetAsideCopy) -> Result<(), AdminError> {
+    let Some(topic) = &copy.topic else { return Ok(()) };
+    let page = admin.read_set_aside(copy, 0).await?;
+    let Some(first) = page.batches.first() else { return Ok(()) };
+    let bounds = admin.fetch_batches_by_id(topic, "", copy.partition, Start::Latest, 1).await?;
+    let end = bounds.high_watermark.min(copy.end_offset.unwrap_or(i64::MAX));
+    let mut offset = first.first_offset().max(bounds.log_start_offset);
+    while offset < end {
+        let fetched = admin.fetch_batches(topic, copy.partition, offset, READ_BYTES).await?;
+        // An open transaction ends the read.
+        offset = if fetched.next_offset > offset { fetched.next_offset } else { end };
+    }
+    Ok(())
 }
 
 async fn counterpart(

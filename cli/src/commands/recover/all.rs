@@ -7,14 +7,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_client::{
-    Admin, ClusterInfo, Code, Copies, Lost, RecoveryPlan, ReplicaCopy, UploadsChoice,
-};
+use highwater_client::{Admin, ClusterInfo, Code, Copies, Lost, RecoveryPlan, UploadsChoice};
 use serde::Serialize;
 
 use super::{
-    INTERNAL_LOSSES, LOST_EVENTS_HINT, LossView, METADATA, StoreView, caveat, describe_loss,
-    describe_recovery, is_in_conflict, plan_from, rank, sets_events_aside, usable,
+    INTERNAL_LOSSES, LOST_EVENTS_HINT, LossView, METADATA, PAUSED_CLEANUP, StoreView, caveat,
+    describe_loss, describe_recovery, is_in_conflict, list_copies, plan_from, recover,
+    sets_events_aside,
 };
 use crate::commands::{RETRY_BACKOFF, Session};
 use crate::env;
@@ -68,6 +67,8 @@ struct Recovery {
     /// In a conflict: what a recovery from the other side would give up.
     #[serde(skip_serializing_if = "Option::is_none")]
     alternative: Option<String>,
+    #[serde(skip)]
+    planned: Copies,
 }
 
 /// A partition, with the signs that it may need a recovery.
@@ -79,49 +80,30 @@ struct Candidate {
     may_conflict: bool,
 }
 
-/// Chooses the copy to recover from, which must be on node `from` if that is given.
-fn choose(found: &Copies, from: Option<u64>) -> Option<&ReplicaCopy> {
-    let mut allowed = usable(found).filter(|copy| from.is_none_or(|node| node == copy.node));
-    if !is_in_conflict(found) {
-        let best = usable(found).map(rank).max();
-        return allowed.find(|copy| Some(rank(copy)) == best);
-    }
-    // Neither side has all events. One that was only elected later has nothing to keep.
-    allowed.min_by_key(|copy| {
-        let plan = plan_from(found, copy.node);
-        let has_events = plan.is_some_and(|plan| Some(plan.end_offset) > plan.conflict_offset);
-        (!plan.is_some_and(|plan| plan.is_serving), !has_events)
-    })
-}
-
 /// Describes a recovery from the side of a conflict that `chosen` is not on.
 fn alternative(found: &Copies, chosen: u64) -> Option<String> {
-    let own = plan_from(found, chosen).filter(|plan| plan.conflict_offset.is_some())?;
-    let is_other_side =
-        |plan: &&RecoveryPlan| plan.obstacle.is_none() && plan.warnings != own.warnings;
-    let other = usable(found).filter_map(|copy| plan_from(found, copy.node)).find(is_other_side)?;
+    let other = plan_from(found, plan_from(found, chosen)?.alternative_node?)?;
     Some(format!("with --from {}, it instead {}", other.node, other.warnings.join(", and ")))
 }
 
 impl Recovery {
     fn plan(topic: String, partition: u32, found: Copies, from: Option<u64>) -> Self {
-        let chosen = choose(&found, from);
-        let error = match (chosen, usable(&found).next()) {
+        let chosen = from.or(found.chosen_node).and_then(|node| plan_from(&found, node));
+        let chosen = chosen.filter(|plan| plan.more_complete_nodes.is_empty());
+        let error = match (chosen, found.chosen_node) {
             (Some(_), _) => None,
             (None, Some(_)) => Some("another node has a more complete copy"),
-            (None, None) if found.uploaded.is_some() || found.store_error.is_some() => Some(
-                "no readable replica; to continue from the object store, first run 'cluster add-node' or 'remove-node' for its node",
-            ),
-            (None, None) => Some(
-                "no readable copy; to restart it empty, first run 'cluster add-node' or 'remove-node' for its node",
-            ),
+            (None, None) => found
+                .obstacle
+                .as_deref()
+                .or(Some("the broker is too old to choose a copy: upgrade it")),
         };
         let mut recovery = Self {
             topic,
             partition,
-            from: chosen.map(|copy| copy.node),
-            end_offset: chosen.map(|copy| copy.end_offset),
-            warning: chosen.and_then(|copy| caveat(&found, copy.node)),
+            from: chosen.map(|plan| plan.node),
+            end_offset: None,
+            warning: None,
             silent_nodes: found.silent_nodes.clone(),
             recovered: false,
             is_in_doubt: false,
@@ -132,19 +114,21 @@ impl Recovery {
             continues_uploads: false,
             losses: Vec::new(),
             loss: LossView::default(),
-            alternative: chosen.and_then(|copy| alternative(&found, copy.node)),
+            alternative: chosen.and_then(|plan| alternative(&found, plan.node)),
+            planned: found.clone(),
         };
-        recovery.follow(chosen.and_then(|copy| plan_from(&found, copy.node)));
+        recovery.follow(chosen);
         recovery.error = found.rejection.or(recovery.error);
         recovery
     }
 
-    /// Adopts the broker's plan. Older brokers send none.
+    /// Adopts the broker's plan.
     fn follow(&mut self, plan: Option<&RecoveryPlan>) {
         let Some(plan) = plan else { return };
         (self.end_offset, self.continues_uploads) = (Some(plan.end_offset), plan.continues_uploads);
         (self.losses, self.loss) = (plan.warnings.clone(), plan.into());
         self.error.clone_from(&plan.obstacle);
+        self.warning.clone_from(&plan.caveat);
     }
 
     fn is_planned(&self) -> bool {
@@ -159,14 +143,14 @@ impl Recovery {
         let Some(from) = self.from.filter(|_| self.is_planned()) else { return };
         let lost = Lost::Partition(&self.topic, self.partition);
         self.is_in_doubt = true;
-        let outcome = admin.recover_with(lost, Some(from), choice).await;
+        let outcome = recover(admin, lost, from, choice, &self.planned).await;
         self.is_rejected = outcome.as_ref().is_err_and(|it| it.code() == Code::InvalidArgument);
         self.is_in_doubt = outcome.is_err() && !self.is_rejected;
         match outcome {
             Ok(found) => {
                 (self.recovered, self.store) = (true, StoreView::new(&found));
                 // The copy may have changed since the plan.
-                (self.warning, self.alternative) = (caveat(&found, from), None);
+                self.alternative = None;
                 self.follow(plan_from(&found, from));
             }
             Err(error) => self.error = Some(error.to_string()),
@@ -342,7 +326,7 @@ async fn recover_metadata(
     dry_run: bool,
 ) -> Result<bool, Failure> {
     let choice = UploadsChoice::Fail;
-    let found = match admin.recover_with(Lost::Metadata, None, choice).await {
+    let found = match list_copies(admin, Lost::Metadata, choice).await {
         Ok(found) => found,
         Err(error) if has_leader => {
             output::notice(&format!("warning: {METADATA} was not checked for conflicts: {error}"));
@@ -360,10 +344,7 @@ async fn recover_metadata(
         // It is electing a leader, or another run of this command has just recovered it.
         return require_metadata(session, admin).await.map(|()| found.silent_nodes.is_empty());
     }
-    let is_lost = found.copies.iter().any(|copy| copy.is_set_aside || !copy.damage.is_empty());
-    let best =
-        choose(&found, None).filter(|_| has_leader || (is_lost && found.silent_nodes.is_empty()));
-    let Some(&ReplicaCopy { node, .. }) = best else { return Err(leaderless_metadata()) };
+    let Some(node) = found.chosen_node else { return Err(leaderless_metadata()) };
     let loss = describe_recovery(METADATA, node, &found, &[]);
     if dry_run {
         let problem = match has_leader {
@@ -373,10 +354,11 @@ async fn recover_metadata(
         return Err(problem.hint(format!("without --dry-run, this first {loss}")));
     }
     session.confirm(&loss)?;
-    let recovered = admin.recover_with(Lost::Metadata, Some(node), choice).await;
+    let recovered = recover(admin, Lost::Metadata, node, choice, &found).await;
     recovered.map_err(|error| Failure::from(error).context(&format!("recovering {METADATA}")))?;
     output::notice(&format!("{METADATA} was recovered from node {node}"));
     caveat(&found, node).iter().for_each(|caveat| output::notice(caveat));
+    output::notice(PAUSED_CLEANUP);
     if let Some(plan) = plan_from(&found, node) {
         plan.warnings.iter().for_each(|warning| output::notice(&format!("the recovery {warning}")));
         if sets_events_aside(plan, Lost::Metadata) {
@@ -398,8 +380,7 @@ async fn plan(
     let plans = stream::iter(candidates).map(|candidate| async move {
         let Candidate { topic, partition, is_available, .. } = candidate;
         let context = format!("looking for copies of partition {partition} of '{topic}'");
-        // The client limits this call, which can take longer than the session's timeout.
-        let found = admin.recover_with(Lost::Partition(&topic, partition), None, choice).await;
+        let found = list_copies(admin, Lost::Partition(&topic, partition), choice).await;
         let found = found.map_err(|error| Failure::from(error).context(&context))?;
         let has_moved = is_available && lacks_moves && found.rejection.is_none();
         let is_needed = !is_available || has_moved || is_in_conflict(&found);
@@ -503,7 +484,7 @@ fn describe(recoveries: &[Recovery]) -> Option<String> {
     let planned = || recoveries.iter().filter(|it| it.is_planned());
     let topics: Vec<&str> = planned().map(|it| it.topic.as_str()).collect();
     let silent: BTreeSet<u64> = planned().flat_map(|it| &it.silent_nodes).copied().collect();
-    // Older brokers describe fewer losses.
+
     let caveat = match planned().filter(|it| it.warning.is_some() && it.losses.is_empty()).count() {
         0 => String::new(),
         warnings => format!("; {warnings} may lack acknowledged events"),

@@ -153,7 +153,7 @@ impl Secured {
     }
 
     fn hidden(&self, more: &[&str]) -> Value {
-        let output = self.job(more);
+        let output = self.job(&[&["--require-full=false"], more].concat());
         assert_exit(&output, 0, "");
         serde_json::from_slice::<Value>(&output.stdout).expect("JSON")["hidden"].clone()
     }
@@ -170,7 +170,7 @@ fn partial_runs_are_pruned_and_completed_from_the_last_full_run() {
     secured.admin(&["backup", "create", path]);
     assert_eq!(secured.hidden(&[]), json!(["offsets", "queues", "schemas"]));
     let metrics = secured.file("nightly.prom");
-    let strict = secured.job(&["--require-full", "--metrics-file", &metrics]);
+    let strict = secured.job(&["--metrics-file", &metrics]);
     assert_exit(&strict, 4, "run 3 was saved, but may lack");
     let text = fs::read_to_string(&metrics).unwrap();
     assert!(text.contains("highwater_backup_succeeded{backup=\"nightly\"} 0\n"), "{text}");
@@ -192,7 +192,7 @@ fn deny_rule_makes_a_run_partial_although_the_wildcard_is_allowed() {
     for kind in ["group", "queue", "subject"] {
         secured.admin(&["user", "may", "job", "see", kind, "*"]);
     }
-    assert_eq!(secured.hidden(&["--require-full"]), json!([]));
+    assert_exit(&secured.job(&["--require-full"]), 0, "");
     let deny = |principal: &str, rule: &str| {
         let command = ["acl", "add", "--principal", principal, "--deny"];
         secured.admin(&Vec::from_iter(command.into_iter().chain(rule.split(' '))));

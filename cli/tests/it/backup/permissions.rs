@@ -32,7 +32,7 @@ fn backup_warns_or_fails_without_permissions_except_on_the_admin_socket() {
 
     let (whole, partial) = (path("whole"), path("partial"));
     assert_eq!(as_user("outsider", &["backup", "create", &partial]).status.code(), Some(4));
-    let limited = as_user("reader", &["backup", "create", &partial]);
+    let limited = as_user("reader", &["backup", "create", &partial, "--require-full=false"]);
     assert!(limited.status.success(), "{}", stderr(&limited));
     for warning in ["may lack topics", "may lack committed offsets"] {
         assert!(stderr(&limited).contains(warning), "{}", stderr(&limited));

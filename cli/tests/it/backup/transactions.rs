@@ -74,7 +74,8 @@ fn user_who_cannot_pause_commits_gets_no_run_until_the_transaction_ends() {
     let slow = begin(&cluster, "slow", &[("bills", "slow")]);
     commit(&cluster, begin(&cluster, "fast", &[("bills", "fast")]));
 
-    let create = ["--api-key-file", &key, "backup", "create", path, "--transaction-wait", "1ms"];
+    let options = ["--transaction-wait=1ms", "--require-full=false"];
+    let create = [&["--api-key-file", &key, "backup", "create", path][..], &options].concat();
     assert_exit(&cluster.cli(&create), 5, "held back");
     commit(&cluster, slow);
     assert_exit(&cluster.cli(&create), 0, "cannot pause commits");

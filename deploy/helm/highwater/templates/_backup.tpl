@@ -13,9 +13,9 @@
     {{- if $backup.caSecret }}
     - {name: AWS_CA_BUNDLE, value: /etc/highwater/remote-ca/ca.crt}
     {{- end }}
-    {{- if and (eq .command "create") (not $backup.allowPartial) }}
+    {{- if eq .command "create" }}
     {{- /* Not a flag, which an older image would reject. */}}
-    - {name: HIGHWATER_BACKUP_REQUIRE_FULL, value: "true"}
+    - {name: HIGHWATER_BACKUP_REQUIRE_FULL, value: {{ not $backup.allowPartial | quote }}}
     {{- end }}
     {{- with $backup.apiKeySecret }}
     - name: HIGHWATER_API_KEY

@@ -419,6 +419,9 @@ pub struct NodeStatus {
     /// The nodes to which a round trip usually takes longer than its election timeout, sorted by id.
     #[prost(uint64, repeated, tag = "17")]
     pub slow_node_ids: ::prost::alloc::vec::Vec<u64>,
+    /// For the stalled moves that it leads: the partition's `reassignments` at that time.
+    #[prost(btree_map = "uint64, uint64", tag = "18")]
+    pub stalled_reassignments: ::prost::alloc::collections::BTreeMap<u64, u64>,
 }
 /// A node from which nothing arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2413,6 +2416,12 @@ pub struct GetCopiesResponse {
     /// The node's partition replicas are about to be replaced, so none may be recovered yet.
     #[prost(bool, tag = "3")]
     pub awaits_replacement: bool,
+    /// The node is still reading its copies. It also sets `awaits_replacement`, for older nodes.
+    #[prost(bool, tag = "4")]
+    pub is_reading: bool,
+    /// Authorization was on when this node last had the cluster's metadata.
+    #[prost(bool, tag = "5")]
+    pub has_authorization: bool,
 }
 /// A point in the history of a node's data directory (ADR 129).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2538,6 +2547,9 @@ pub struct RecoverGroupRequest {
     /// The group has a majority that agrees with the copy, so it only raises its leader epoch.
     #[prost(bool, tag = "6")]
     pub keeps_members: bool,
+    /// For the metadata: some node had authorization on, so it stays on.
+    #[prost(bool, tag = "7")]
+    pub keeps_authorization: bool,
 }
 /// The start of a log whose records are all in the object store.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2598,6 +2610,13 @@ pub struct RecoverMetadata {
     /// The highest node id that any running node knows of.
     #[prost(uint64, tag = "3")]
     pub highest_node_id: u64,
+    /// Pauses retention and compaction in users' topics, and raises the feature level to 10. Only
+    /// earlier releases leave it unset.
+    #[prost(bool, tag = "4")]
+    pub pauses_cleanup: bool,
+    /// Turns authorization on.
+    #[prost(bool, tag = "5")]
+    pub keeps_authorization: bool,
 }
 /// The in-sync replicas of a Raft group, according to its leader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3935,7 +3954,7 @@ pub mod metadata_command {
         /// Drops the ids of deleted topics whose data has been erased on every node. Feature level 5.
         #[prost(message, tag = "32")]
         ForgetTopics(super::ForgetTopics),
-        /// The metadata group was recovered. Raises the feature level to 6.
+        /// The metadata group was recovered. Raises the feature level.
         #[prost(message, tag = "33")]
         RecoverMetadata(super::RecoverMetadata),
         /// A partition is about to be recovered. Feature level 6.
@@ -5334,6 +5353,22 @@ pub struct PeerBatch {
     /// The sender's current run, sent with `beat`.
     #[prost(message, optional, boxed, tag = "13")]
     pub run: ::core::option::Option<::prost::alloc::boxed::Box<RunReport>>,
+    /// Part of a batch that is too large for one message. No other field is set then.
+    #[prost(message, optional, boxed, tag = "14")]
+    pub piece: ::core::option::Option<::prost::alloc::boxed::Box<BatchPiece>>,
+}
+/// Consecutive bytes of an encoded `PeerBatch`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BatchPiece {
+    /// The position of the first byte.
+    #[prost(uint64, tag = "1")]
+    pub from: u64,
+    /// The bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: ::prost::bytes::Bytes,
+    /// Whether they end the batch.
+    #[prost(bool, tag = "3")]
+    pub is_last: bool,
 }
 /// A message of the quiescence protocol, by which an idle Raft group stops ticking and sending
 /// heartbeats.

@@ -3022,16 +3022,25 @@ pub struct RecoveryServiceRecoverResponse {
     /// Why the store's contents are unknown; empty if they are known, or the topic is not tiered.
     #[prost(string, tag = "3")]
     pub store_error: ::prost::alloc::string::String,
-    /// One for each node with a copy that is readable or can be salvaged. For the metadata, only
-    /// copies that are damaged or in conflict have one.
+    /// One for each node with a copy that is readable or can be salvaged.
     #[prost(message, repeated, tag = "4")]
     pub plans: ::prost::alloc::vec::Vec<RecoveryPlan>,
     /// For a listing of the metadata's copies: what the responding node's metadata lacks.
     #[prost(message, repeated, tag = "5")]
     pub unknown_uploads: ::prost::alloc::vec::Vec<UnknownUploads>,
-    /// For a listing: why the group needs no recovery, so that one from any copy would be rejected.
+    /// For a listing: why a recovery from any copy would be rejected now.
     #[prost(string, tag = "6")]
     pub rejection: ::prost::alloc::string::String,
+    /// The node to recover from, unless the operator names another. 0 if there is no such node.
+    #[prost(uint64, tag = "7")]
+    pub chosen_node_id: u64,
+    /// Why no node is chosen.
+    #[prost(string, tag = "8")]
+    pub obstacle: ::prost::alloc::string::String,
+    /// Nodes that are still reading their copy, or recovering the group. Until they have finished,
+    /// there are no plans.
+    #[prost(uint64, repeated, tag = "9")]
+    pub busy_node_ids: ::prost::alloc::vec::Vec<u64>,
 }
 /// A partition's newest history in the object store.
 #[non_exhaustive]
@@ -3085,6 +3094,15 @@ pub struct RecoveryPlan {
     /// Whether the node's replica is the leader of a majority, which keeps serving.
     #[prost(bool, tag = "10")]
     pub is_serving: bool,
+    /// Why the copy may lack acknowledged events, if `warnings` cannot say which.
+    #[prost(string, tag = "11")]
+    pub caveat: ::prost::alloc::string::String,
+    /// The nodes whose copies have more.
+    #[prost(uint64, repeated, tag = "12")]
+    pub more_complete_node_ids: ::prost::alloc::vec::Vec<u64>,
+    /// In a conflict: a node on the other side, from which a recovery is possible. 0 if there is none.
+    #[prost(uint64, tag = "13")]
+    pub alternative_node_id: u64,
 }
 /// The offsets start \<= offset \< end.
 #[non_exhaustive]

@@ -166,6 +166,20 @@ impl CompactedWriter {
         Ok(())
     }
 
+    /// Continues with a segment of the part that is being replaced, without copying it.
+    pub fn keep(&mut self, segment: CompactedSegment) -> Result<(), StorageError> {
+        if let Some(current) = self.current.take() {
+            self.seal(current)?;
+        }
+        let (expected, got) =
+            (self.sealed.last().map_or(0, |last| last.end_index), segment.first_index);
+        if got < expected {
+            return Err(StorageError::OutOfSequence { expected, got });
+        }
+        self.sealed.push(segment);
+        Ok(())
+    }
+
     fn begin(&mut self, first: &StoredEntry) -> Result<NewSegment, StorageError> {
         let file = self.files.create()?;
         let (first_index, base_offset) = (first.meta.index, first.base_offset);

@@ -52,7 +52,7 @@ impl Node {
                 last_led = now;
                 tokio::select! {
                     () = self.inner.cancel.cancelled() => return,
-                    () = self.catch_up_with_recovery() => continue,
+                    () = self.recovery().catch_up_with_recovery() => continue,
                 }
             }
             let metadata_replica = self.engine().get(METADATA_GROUP);

@@ -6,17 +6,18 @@
 
 use std::time::Duration;
 
+use futures::{StreamExt, TryStreamExt, stream};
 use highwater_storage::StorageError;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
     FoundingMember, JoinClusterRequest, JoinClusterResponse, JoinNode, ReplaceMetadataReplica,
 };
 
-use crate::cluster::NodeId;
 use crate::cluster::metadata::removed_message;
 use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
 use crate::cluster::proposals::commands::command;
+use crate::cluster::{METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
 
 /// Interval between checks that the metadata leader is still in contact with this node.
@@ -27,6 +28,31 @@ const REPLACED_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member waits for the metadata group to decide on a join request. It is shorter than
 /// the call's timeout, so that the joining node receives the reason for the delay.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The Raft groups that are checked at once before an empty directory is admitted.
+const CONCURRENT_CHECKS_MAX: usize = 64;
+
+/// Does what `cluster add-node` does, if the old directory of `joining` has been missing for
+/// `cluster.replace_after_ms`, and no Raft group needs it.
+async fn admit_if_expendable(node: &Node, joining: &FoundingMember) -> Result<(), BrokerError> {
+    let (id, state) = (joining.node_id, node.cluster_state());
+    let is_taken =
+        state.metadata.nodes.get(&id).is_some_and(|known| {
+            known.incarnation != joining.incarnation && !known.awaits_directory
+        });
+    if !is_taken || !state.has_given_up(id) {
+        return Ok(());
+    }
+    let held =
+        state.metadata.topics.partitions().filter(|partition| partition.assigned_to(id).is_some());
+    let groups = Vec::from_iter(held.map(|partition| partition.group).chain([METADATA_GROUP]));
+    let check = |group| async move { node.check_quorum_without(group, &[id]).await };
+    match stream::iter(groups).map(Ok).try_for_each_concurrent(CONCURRENT_CHECKS_MAX, check).await {
+        Ok(()) => node.add_node(id).await,
+        // The join is then rejected, and names `cluster add-node`.
+        Err(_) => Ok(()),
+    }
+}
 
 impl Node {
     /// Sends a join request to each member in turn, and becomes a member. The error is
@@ -117,7 +143,10 @@ impl Node {
         let node = request.node.unwrap_or_default();
         let incarnation = node.incarnation.clone();
         let requested = match request.replaces_metadata_replica_id {
-            0 => Command::JoinNode(JoinNode { node: Some(node) }),
+            0 => {
+                admit_if_expendable(self, &node).await?;
+                Command::JoinNode(JoinNode { node: Some(node) })
+            }
             replica_id => Command::ReplaceMetadataReplica(ReplaceMetadataReplica {
                 node_id: node.node_id,
                 incarnation: node.incarnation,
@@ -182,7 +211,8 @@ impl Node {
             if self.is_alive(self.metadata_leader()) && !was_paused {
                 // A learner holds no election, so nothing else tells it that its replica is obsolete.
                 if may_have_returned {
-                    may_have_returned = self.adopt_assigned_metadata_replica().await.is_err();
+                    may_have_returned =
+                        self.recovery().adopt_assigned_metadata_replica().await.is_err();
                 }
                 continue;
             }
@@ -194,7 +224,7 @@ impl Node {
             }
             if self.was_replaced() {
                 // The next round repeats this.
-                _ = self.adopt_assigned_metadata_replica().await;
+                _ = self.recovery().adopt_assigned_metadata_replica().await;
             }
         }
     }

@@ -105,17 +105,21 @@ impl Metadata {
                 "the cluster's nodes have changed; check their levels first",
             );
         }
-        if self.feature_level < feature_level::LOG_HISTORY && raise.to >= feature_level::LOG_HISTORY
-        {
+        self.adopt_feature_level(raise.to);
+        MetadataOutcome::default()
+    }
+
+    /// Raises the feature level to at least `level`, and migrates the state.
+    pub(super) fn adopt_feature_level(&mut self, level: u32) {
+        let before = self.feature_level;
+        self.feature_level = before.max(level);
+        if before < feature_level::LOG_HISTORY && level >= feature_level::LOG_HISTORY {
             Arc::make_mut(&mut self.log_history).begin(self.next_producer_id);
             self.epoch_floors.assume_unknown_deletions();
         }
-        let before = self.feature_level;
-        self.feature_level = before.max(raise.to);
-        if before < feature_level::SAFE_QUEUES && raise.to >= feature_level::SAFE_QUEUES {
+        if before < feature_level::SAFE_QUEUES && level >= feature_level::SAFE_QUEUES {
             self.adopt_safe_queue_defaults();
         }
-        MetadataOutcome::default()
     }
 
     /// Rejects a node that does not support the cluster's feature level.

@@ -8,11 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_wire::feature_level;
-use highwater_wire::internal::{MetadataOutcome, RecoverMetadata};
+use highwater_wire::internal::{ChangeAccess, MetadataOutcome, RecoverMetadata};
+use highwater_wire::v1::AuthState;
 
 use super::{Metadata, rejected};
+use crate::cluster::topic_config::CLEANUP_PAUSED;
 use crate::cluster::view::PartitionView;
 use crate::cluster::{NodeId, ReplicaId};
+use crate::internal_topics::is_internal;
 
 /// Number of ids skipped per counter. It exceeds what the lost commands can have issued.
 const IDS_SKIPPED: u64 = 1 << 32;
@@ -37,7 +40,7 @@ impl Metadata {
     }
 
     pub(super) fn recover(&mut self, recover: &RecoverMetadata) -> MetadataOutcome {
-        let RecoverMetadata { node_id, id_floor, highest_node_id } = *recover;
+        let RecoverMetadata { node_id, id_floor, highest_node_id, .. } = *recover;
         if id_floor <= self.id_floor {
             // A retry.
             return MetadataOutcome::default();
@@ -59,6 +62,7 @@ impl Metadata {
         }
         self.node_id_floor =
             self.next_node_id().max(highest_node_id).saturating_add(NODE_IDS_SKIPPED);
+        self.keep_safe(recover);
         self.replace_metadata_replicas(node_id, id_floor);
         // The source is now the oldest node, and must vote.
         self.balance.voters.clear();
@@ -68,6 +72,26 @@ impl Metadata {
             self.topics.replace_partition(PartitionView { reassignments: id_floor, ..partition });
         }
         MetadataOutcome::default()
+    }
+
+    /// Keeps the lost commands from taking events or protection with them: one may have raised a
+    /// topic's retention, or turned authorization on.
+    fn keep_safe(&mut self, recover: &RecoverMetadata) {
+        if recover.pauses_cleanup {
+            self.adopt_feature_level(feature_level::PAUSED_CLEANUP);
+            let names = self.topics.values().map(|topic| topic.name.clone());
+            for name in Vec::from_iter(names.filter(|name| !is_internal(name))) {
+                if let Some(config) = self.topics.config_mut(&name) {
+                    config.insert(CLEANUP_PAUSED.to_owned(), "true".to_owned());
+                }
+            }
+        }
+        if recover.keeps_authorization {
+            self.change_access(&ChangeAccess {
+                state: AuthState::On.into(),
+                ..ChangeAccess::default()
+            });
+        }
     }
 
     /// Whether a recovery may have lost a partition's last move. A replica that has joined since
@@ -123,7 +147,7 @@ mod tests {
 
     fn recover(machine: &mut MetadataMachine, index: u64, now_ms: i64) -> Command {
         let id_floor = machine.state.next_id_floor(0, now_ms);
-        let recover = RecoverMetadata { node_id: 3, id_floor, highest_node_id: 0 };
+        let recover = RecoverMetadata { node_id: 3, id_floor, ..RecoverMetadata::default() };
         let command = Command::RecoverMetadata(recover);
         assert_eq!(apply(machine, index, command.clone()).reason, "");
         command

@@ -107,7 +107,7 @@ impl Node {
             {
                 self.inner.confirmation.was_replaced.store(true, Ordering::Release);
             }
-            self.learn_fences(&response.fences);
+            self.fencing().learn_fences(&response.fences);
             self.inner.addresses.merge_reports(response.nodes.clone(), response.metadata_index);
             self.record_member_address(response.member.as_ref(), response.boot_counter);
         }

@@ -107,9 +107,10 @@ impl Node {
 
     /// Returns the moves that this node leads and that have stalled, and the errors of the replicas
     /// that it is receiving.
-    fn stalled_moves(&self) -> BTreeMap<GroupId, String> {
+    fn stalled_moves(&self, led: &[(GroupId, u64, String)]) -> BTreeMap<GroupId, String> {
         let metadata = self.metadata();
-        let mut stalled = self.inner.moves.stalled(self.inner.deps.clock.monotonic());
+        let mut stalled =
+            Vec::from_iter(led.iter().map(|(group, _, error)| (*group, error.clone())));
         let moving = metadata.topics.moving().filter_map(|group| metadata.topics.partition(group));
         let received = moving.filter(|it| arriving(it).any(|node| node == self.id()));
         let failure = |group| Some((group, self.inner.replicas.failure(group)?));
@@ -154,7 +155,8 @@ impl Node {
     pub(crate) fn measure_capacity(&self) {
         let (disk, dir) = (&self.inner.deps.disk, &self.inner.config.data_dir);
         let (space, is_disk_full) = self.disk();
-        let stalled_moves = self.stalled_moves();
+        let mut led = self.inner.moves.stalled(self.inner.deps.clock.monotonic());
+        led.truncate(STALLED_MOVES_MAX);
         let reserved_bytes = disk.reserved_bytes(dir).unwrap_or(0);
         *self.inner.statuses.measured.lock() = NodeStatus {
             disk_capacity_bytes: space
@@ -162,7 +164,8 @@ impl Node {
             disk_free_bytes: space.map_or(0, |it| it.free_bytes),
             replicas_max: open_files::replicas_max(self.file_demand_with(0)),
             is_disk_full,
-            stalled_moves,
+            stalled_moves: self.stalled_moves(&led),
+            stalled_reassignments: led.iter().map(|(group, target, _)| (*group, *target)).collect(),
             slow_node_ids: self.inner.deps.streams.slow_peers(self.inner.config.election_timeout()),
             ..NodeStatus::default()
         };

@@ -250,7 +250,12 @@ impl NodeStatuses {
                 let Some(partition) = metadata.topics.partition(*group) else { continue };
                 let receivers =
                     || partition.target.iter().filter(|it| !partition.replicas.contains(it));
-                if receivers().all(|(_, node)| node != reporter) {
+                // The report may be about a target that has been given up since.
+                let is_current = status
+                    .stalled_reassignments
+                    .get(group)
+                    .is_none_or(|target| *target == partition.reassignments);
+                if is_current && receivers().all(|(_, node)| node != reporter) {
                     let error_on = |node| self.by_node.get(node)?.stalled_moves.get(group);
                     let error = receivers().find_map(|(_, node)| error_on(node));
                     stalled.insert(*group, error.unwrap_or(own_error).clone());

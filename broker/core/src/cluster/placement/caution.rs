@@ -81,6 +81,14 @@ impl ClusterState {
         self.active().filter(|it| self.is_overdue(it) && self.is_assigned(it.id)).map(|it| it.id)
     }
 
+    /// Whether the cluster has waited long enough for a node to return with its data directory.
+    pub(crate) fn has_given_up(&self, node: NodeId) -> bool {
+        self.metadata.balance.is_on
+            && self
+                .node(node)
+                .is_some_and(|node| !node.is_leaving && !node.is_up() && self.is_overdue(node))
+    }
+
     /// Whether a node is dead, and all its replicas are elsewhere.
     pub(crate) fn is_rebuilt(&self, node: NodeId) -> bool {
         self.node(node).is_some_and(|node| !node.is_up() && self.is_vacated(node))
@@ -192,8 +200,10 @@ impl ClusterState {
                 _ => false,
             })
         };
-        arriving(partition)
-            .filter(move |node| is_planned && self.node(*node).is_some_and(is_stranded))
+        let has_stalled = self.stalled_moves.contains_key(&partition.group);
+        arriving(partition).filter(move |node| {
+            is_planned && (has_stalled || self.node(*node).is_some_and(is_stranded))
+        })
     }
 
     fn hand_over_after(&self) -> Duration {

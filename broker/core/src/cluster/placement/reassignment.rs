@@ -27,8 +27,11 @@ use crate::replica::{PartitionHandle, Step};
 
 /// How long a failing quorum check is retried before it is reported.
 const QUORUM_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval between checks for reassignments, and between the steps of one.
+/// Interval between checks for reassignments, and the longest between the steps of one.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The first interval between steps. A small replica then takes milliseconds, which matters because
+/// every partition that waits for a slot costs heartbeats meanwhile.
+const STEP_INTERVAL_MIN: Duration = Duration::from_millis(2);
 /// Interval between checks of why a move that waits for a slot is made.
 const CAUSE_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks that a move advances.
@@ -91,6 +94,7 @@ impl Node {
         };
         let (clock, watches) = (&self.inner.deps.clock, &self.inner.moves);
         let mut observe_at = clock.monotonic() + OBSERVE_INTERVAL;
+        let mut interval = STEP_INTERVAL_MIN;
         loop {
             match self.move_one_step(group).await {
                 Ok(true) => {}
@@ -103,7 +107,8 @@ impl Node {
                     watches.record_error(group, error.to_string());
                 }
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(interval).await;
+            interval = POLL_INTERVAL.min(interval + interval / 4);
             if clock.monotonic() >= observe_at {
                 observe_at = clock.monotonic() + OBSERVE_INTERVAL;
                 // A stalled move lets the next one have its slot.

@@ -18,6 +18,8 @@ pub(super) type Mark = (u64, Vec<(u64, Option<u64>)>);
 struct Watch {
     mark: Mark,
     advanced_at: Duration,
+    /// How far a transfer of compacted segments has come under this mark, in bytes.
+    copied_to: u64,
     error: Option<String>,
 }
 
@@ -30,14 +32,19 @@ impl MoveWatches {
     pub(super) fn observe(&self, group: GroupId, mark: Mark, now: Duration) -> bool {
         let mut watches = self.0.lock();
         if watches.get(&group).is_none_or(|it| it.mark != mark) {
-            watches.insert(group, Watch { mark, advanced_at: now, error: None });
+            watches.insert(group, Watch { mark, advanced_at: now, copied_to: 0, error: None });
         }
         now >= watches[&group].advanced_at + STALLED_AFTER
     }
 
-    /// Records progress that the Raft log does not show.
-    pub(crate) fn record_copy(&self, group: GroupId, now: Duration) {
-        self.0.lock().entry(group).and_modify(|it| it.advanced_at = now);
+    /// Records a transfer of compacted segments, which the Raft log does not show. Repeated bytes are
+    /// not progress.
+    pub(crate) fn record_copy(&self, group: GroupId, copied_to: u64, now: Duration) {
+        if let Some(watch) =
+            self.0.lock().get_mut(&group).filter(|watch| copied_to > watch.copied_to)
+        {
+            (watch.copied_to, watch.advanced_at) = (copied_to, now);
+        }
     }
 
     pub(super) fn record_error(&self, group: GroupId, error: String) {
@@ -53,11 +60,13 @@ impl MoveWatches {
         self.0.lock().retain(|group, _| groups.binary_search(group).is_ok());
     }
 
-    /// Returns the stalled moves, each with its last error or an empty text.
-    pub(crate) fn stalled(&self, now: Duration) -> Vec<(GroupId, String)> {
+    /// Returns the stalled moves, each with the number of its target, and its last error or an empty text.
+    pub(crate) fn stalled(&self, now: Duration) -> Vec<(GroupId, u64, String)> {
         let watches = self.0.lock();
         let stalled = watches.iter().filter(|(_, it)| now >= it.advanced_at + STALLED_AFTER);
-        stalled.map(|(group, it)| (*group, it.error.clone().unwrap_or_default())).collect()
+        stalled
+            .map(|(group, it)| (*group, it.mark.0, it.error.clone().unwrap_or_default()))
+            .collect()
     }
 }
 
@@ -70,10 +79,11 @@ mod tests {
         let (watches, at) = (MoveWatches::default(), Duration::from_secs);
         let mark = |index| (1, vec![(4, Some(index))]);
         assert!(!watches.observe(7, mark(5), at(0)) && !watches.observe(7, mark(6), at(29)));
-        watches.record_copy(7, at(40));
+        watches.record_copy(7, 100, at(40));
+        watches.record_copy(7, 100, at(60));
         watches.record_error(7, "refused".into());
         assert!(!watches.observe(7, mark(6), at(69)) && watches.observe(7, mark(6), at(70)));
-        assert_eq!(watches.stalled(at(70)), [(7, "refused".to_owned())]);
+        assert_eq!(watches.stalled(at(70)), [(7, 1, "refused".to_owned())]);
         assert!(!watches.observe(7, mark(7), at(71)));
         watches.keep(&[]);
         assert_eq!(watches.stalled(at(999)), []);

@@ -29,6 +29,8 @@ use crate::error::BrokerError;
 
 /// Interval at which held messages are released.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
+/// The shortest interval between two plans. Each visits all moves, and each move changes the metadata.
+const PLAN_INTERVAL_MIN: Duration = Duration::from_millis(25);
 
 impl Node {
     /// Returns the rates of all nodes.
@@ -63,9 +65,12 @@ impl Node {
                 self.inner.deps.streams.send(node, batch);
             });
             let may_throttle = metadata.topics.moving().next().is_some();
+            if may_throttle {
+                tokio::time::sleep(PLAN_INTERVAL_MIN).await;
+            }
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(RELEASE_INTERVAL), if may_throttle => {}
+                () = tokio::time::sleep(RELEASE_INTERVAL - PLAN_INTERVAL_MIN), if may_throttle => {}
                 () = self.inner.cancel.cancelled() => return,
             }
         }

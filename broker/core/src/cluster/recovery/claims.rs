@@ -11,10 +11,9 @@ use futures::future::join_all;
 use highwater_wire::internal::GetRecoveryClaimRequest;
 use parking_lot::Mutex;
 
+use super::Recovery;
 use super::peers::ask;
-use crate::cluster::node::Node;
 use crate::cluster::{GroupId, NodeId};
-use crate::error::BrokerError;
 
 /// How long a request waits for another one, before it names the node that runs that.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -84,36 +83,50 @@ impl RecoveryClaims {
     }
 }
 
-impl Node {
+/// The node that has kept a claim waiting.
+pub(super) enum Claimant {
+    /// It has a claim.
+    Running(NodeId),
+    /// It is alive, and may have one.
+    Unresponsive(NodeId),
+}
+
+impl<'a> Recovery<'a> {
     /// Handles `NodeService.GetRecoveryClaim`.
-    #[doc(hidden)]
-    pub fn has_recovery_claim(&self, group: GroupId) -> bool {
-        self.inner.recovery_claims.0.lock().contains_key(&group)
+    pub fn has_claim(self, group: GroupId) -> bool {
+        self.node.inner.recovery_claims.0.lock().contains_key(&group)
     }
 
     /// Waits until no other node is recovering a group or listing its copies, and claims it.
-    pub(super) async fn claim_recovery(&self, group: GroupId) -> Result<Claim<'_>, BrokerError> {
-        let lowest_other = || self.lowest_other_claimant(group);
-        let claim = self.inner.recovery_claims.acquire(group, self.id(), lowest_other).await;
-        claim.map_err(|node| BrokerError::NotReady {
-            why: format!(
-                "node {node} is still running another 'cluster recover' for the group, or does \
-                 not respond; wait for it, or restart that node"
-            ),
-        })
+    pub(super) async fn claim(self, group: GroupId) -> Result<Claim<'a>, Claimant> {
+        let lowest_other = || async move { self.other_claimants(group).await.into_keys().next() };
+        let node = match self
+            .node
+            .inner
+            .recovery_claims
+            .acquire(group, self.node.id(), lowest_other)
+            .await
+        {
+            Ok(claim) => return Ok(claim),
+            Err(node) => node,
+        };
+        match self.other_claimants(group).await.get(&node) {
+            Some(false) => Err(Claimant::Unresponsive(node)),
+            Some(true) | None => Err(Claimant::Running(node)),
+        }
     }
 
-    /// A running node that does not respond may have a claim.
-    async fn lowest_other_claimant(&self, group_id: GroupId) -> Option<NodeId> {
+    /// Returns the other nodes that may have a claim, and whether each has responded.
+    async fn other_claimants(self, group_id: GroupId) -> BTreeMap<NodeId, bool> {
         let requests = self.recovery_peers(group_id).into_iter().map(|(id, address)| async move {
             let request = GetRecoveryClaimRequest { group_id };
-            let response = self.inner.deps.calls.get_recovery_claim(&address, request);
-            match ask(id, response, |id| self.is_alive(id)).await {
-                Ok(response) => response?.is_claimed.then_some(id),
-                Err(unresponsive) => Some(unresponsive),
+            let response = self.node.inner.deps.calls.get_recovery_claim(&address, request);
+            match ask(id, response, |id| self.node.is_alive(id)).await {
+                Ok(response) => response?.is_claimed.then_some((id, true)),
+                Err(unresponsive) => Some((unresponsive, false)),
             }
         });
-        join_all(requests).await.into_iter().flatten().min()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 }
 

@@ -31,21 +31,35 @@ pub(super) struct Conflict {
 }
 
 impl Conflict {
-    pub(super) async fn find(node: &Node, lost: &LostGroup, found: &FoundCopies) -> Option<Self> {
+    /// Returns the conflict that the copies report, as if no side served.
+    pub(super) fn among(found: &FoundCopies) -> Option<Self> {
         let offsets =
             found.histories.iter().filter_map(|(id, it)| Some((*id, it.conflict_offset?)));
         let (quarantined, offsets): (Vec<NodeId>, Vec<u64>) = offsets.unzip();
         let store_offset = found.histories.values().find_map(|it| it.store_conflict_offset);
-        if quarantined.is_empty() && store_offset.is_none() {
-            return None;
-        }
-        let has_majority = node.check_quorum_without(lost.group, &quarantined).await.is_ok();
+        let conflict =
+            Self { offset: offsets.into_iter().min(), store_offset, quarantined, serving: None };
+        conflict.first_offset().map(|_| conflict)
+    }
+
+    pub(super) async fn find(node: &Node, lost: &LostGroup, found: &FoundCopies) -> Option<Self> {
+        let conflict = Self::among(found)?;
+        let has_majority =
+            node.check_quorum_without(lost.group, &conflict.quarantined).await.is_ok();
         let leader = match lost.group {
             METADATA_GROUP => Some(node.metadata_leader()),
             group => node.shared_view().leaders.get(&group).map(|(leader, _)| *leader),
         };
-        let serving = leader.filter(|_| has_majority);
-        Some(Self { offset: offsets.into_iter().min(), store_offset, quarantined, serving })
+        Some(Self { serving: leader.filter(|_| has_majority), ..conflict })
+    }
+
+    pub(super) fn first_offset(&self) -> Option<u64> {
+        self.offset.or(self.store_offset)
+    }
+
+    /// Whether the replicas on two nodes are on different sides.
+    pub(super) fn are_opposed(&self, one: NodeId, other: NodeId) -> bool {
+        self.quarantined.contains(&one) != self.quarantined.contains(&other)
     }
 
     /// Adds to the plan for a recovery from `from` what the other side loses.
@@ -53,7 +67,7 @@ impl Conflict {
         &self,
         plan: &mut RecoveryPlan,
         from: NodeId,
-        lost: &LostGroup,
+        is_metadata: bool,
         found: &FoundCopies,
     ) {
         let is_quarantined = self.quarantined.contains(&from);
@@ -65,14 +79,14 @@ impl Conflict {
         plan.unchanged_to = plan.unchanged_to.min(offset);
         let candidates = found.candidates();
         let others = candidates.iter().map(|(copy, _)| *copy);
-        let others = others.filter(|it| self.quarantined.contains(&it.node_id) != is_quarantined);
+        let others = others.filter(|it| self.are_opposed(from, it.node_id));
         // A copy that is out of service for another reason may be on either side.
         let rank = |copy: &&ReplicaCopy| (!copy.is_set_aside, copy.end_offset, copy.last_index);
         let Some(other) = others.max_by_key(rank) else {
             return;
         };
         let (node, offsets) = (other.node_id, offset..other.end_offset.unsigned_abs());
-        plan.warnings.push(if lost.partition.is_none() {
+        plan.warnings.push(if is_metadata {
             format!("sets aside the conflicting changes on node {node}: {ACCESS_CHANGES}")
         } else if offsets.is_empty() {
             format!("replaces the conflicting replica on node {node}, which has no other events")

@@ -1,6 +1,6 @@
 //! Finds the copies of a Raft group that a recovery can start from, on this node and on the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,27 +8,47 @@ use futures::future::join_all;
 use highwater_storage::{Source, StorageError};
 use highwater_wire::internal::{CopyHistory, GetCopiesRequest, GetCopiesResponse};
 use highwater_wire::v1;
-use prost::Message as _;
 
-use super::LostGroup;
+use prost::Message as _;
+use tokio::sync::watch;
+
+use super::readings::Reading;
 use super::sources::{live_holders, with_sources};
+use super::{LostGroup, Recovery};
 use crate::cluster::local_replicas::Survey;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
+use crate::cluster::view::authorization_marker;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, QueueStart};
 use crate::replica::{ReplicaCopy, Salvage, SalvageContext};
 
-/// Timeout for a node to list its copies.
-const LIST_TIMEOUT: Duration = Duration::from_secs(4);
-/// The same for a node that sends messages. It may have to read all of a damaged copy.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a node waits for its own reading, before it responds that it is still reading.
+const READING_WAIT: Duration = Duration::from_secs(2);
+/// Timeout for the response of a node that sends no other messages.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a listing waits for the nodes that are still reading.
+const LISTING_WAIT: Duration = Duration::from_secs(15);
 /// How long a survey that could not read another replica is shown before it is repeated.
 const SURVEY_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// What one node has of a group.
+pub(super) enum Holding {
+    /// Its copies, each complete or damaged. There are none if the group is absent from the node.
+    Copies(Box<GetCopiesResponse>),
+    /// It is running, but has not described its copies yet.
+    Reading,
+    Unreachable,
+}
+
 /// The copies on the nodes that responded.
+#[derive(Default)]
 pub(super) struct FoundCopies {
+    /// The nodes that are still reading.
+    pub(super) reading: Vec<NodeId>,
+    /// Whether any node has had authorization on.
+    pub(super) has_authorization: bool,
     pub(super) replicas: v1::RecoverResponse,
     /// Describes each node's best copy. Older nodes, which cannot continue from the store, send none.
     pub(super) histories: BTreeMap<NodeId, CopyHistory>,
@@ -38,28 +58,36 @@ impl FoundCopies {
     /// Lists the copies on all nodes that respond. It asks every node, not only the group's
     /// holders, because any node may have a replica that was set aside.
     pub(super) async fn find(node: &Node, lost: &LostGroup) -> Self {
-        let request = GetCopiesRequest { group_id: lost.group };
-        let nodes = node.other_nodes();
-        let requests = nodes.iter().map(|(id, address)| async move {
-            let timeout = if node.is_alive(*id) { SURVEY_TIMEOUT } else { LIST_TIMEOUT };
-            let response = node.inner.deps.calls.get_copies(address, request);
-            (*id, tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok))
+        let others = node.other_nodes();
+        let nodes = others
+            .iter()
+            .map(|(id, address)| (*id, Some(address.as_str())))
+            .chain([(node.id(), None)]);
+        let holdings = nodes.map(|(id, address)| async move {
+            (id, find_holding(node, id, address, lost.group).await)
         });
-        let (own, responses) = futures::join!(node.get_copies(lost.group), join_all(requests));
-        let mut found = v1::RecoverResponse::default();
-        let mut histories: BTreeMap<NodeId, CopyHistory> = BTreeMap::new();
-        for (id, response) in [(node.id(), Some(own))].into_iter().chain(responses) {
-            match response.filter(|response| !response.awaits_replacement) {
-                Some(response) => {
-                    found.copies.extend(response.copies);
-                    histories.extend(response.history.map(|history| (id, history)));
+        Self::new(join_all(holdings).await, &lost.holders)
+    }
+
+    pub(super) fn new(holdings: Vec<(NodeId, Holding)>, holders: &BTreeSet<NodeId>) -> Self {
+        let mut found = Self::default();
+        for (id, holding) in holdings {
+            match holding {
+                Holding::Copies(response) => {
+                    found.replicas.copies.extend(response.copies);
+                    found.histories.extend(response.history.map(|history| (id, history)));
+                    found.has_authorization |= response.has_authorization;
                 }
-                None if lost.holders.contains(&id) => found.silent_node_ids.push(id),
-                None => {}
+                Holding::Reading => found.reading.push(id),
+                Holding::Unreachable if holders.contains(&id) => {
+                    found.replicas.silent_node_ids.push(id)
+                }
+                Holding::Unreachable => {}
             }
         }
+        let histories = &found.histories;
         // A damaged copy reports a position only if it can be salvaged.
-        found.copies.sort_by_key(|copy| {
+        found.replicas.copies.sort_by_key(|copy| {
             let rank = (copy.leader_epoch, copy.last_index, copy.damage.is_empty());
             let survey = histories.get(&copy.node_id).and_then(|it| it.salvage.as_ref());
             let gaps = survey.into_iter().flat_map(|it| it.damaged.iter().chain(&it.withheld));
@@ -67,7 +95,7 @@ impl FoundCopies {
             // Every node must list them in the same order, or a dry run would predict nothing.
             (std::cmp::Reverse(rank), lost, copy.is_set_aside, copy.node_id)
         });
-        Self { replicas: found, histories }
+        found
     }
 
     /// Returns each node's best copy that is readable or can be salvaged, best first.
@@ -84,9 +112,106 @@ impl FoundCopies {
     }
 }
 
+/// Asks the node at `address`, or else this one, for its copies.
+async fn find_holding(
+    node: &Node,
+    id: NodeId,
+    address: Option<&str>,
+    group_id: GroupId,
+) -> Holding {
+    let clock = &node.inner.deps.clock;
+    let deadline = clock.monotonic() + LISTING_WAIT;
+    loop {
+        let response = match address {
+            Some(address) => {
+                // An older node responds only once it has read everything.
+                let timeout = if node.is_alive(id) { LISTING_WAIT } else { RESPONSE_TIMEOUT };
+                let response =
+                    node.inner.deps.calls.get_copies(address, GetCopiesRequest { group_id });
+                tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok)
+            }
+            None => Some(node.recovery().get_copies(group_id).await),
+        };
+        return match response {
+            Some(response) if response.is_reading && clock.monotonic() < deadline => continue,
+            Some(response) if response.is_reading => Holding::Reading,
+            Some(response) if response.awaits_replacement => Holding::Unreachable,
+            Some(response) => Holding::Copies(Box::new(response)),
+            None if node.is_alive(id) => Holding::Reading,
+            None => Holding::Unreachable,
+        };
+    }
+}
+
+impl Recovery<'_> {
+    /// Handles `NodeService.GetCopies`.
+    pub async fn get_copies(self, group: GroupId) -> GetCopiesResponse {
+        let (node, readings) = (self.node, &self.node.inner.copy_readings.0);
+        let now = node.inner.deps.clock.monotonic();
+        let mut reading = {
+            let mut readings = readings.lock();
+            // A result for which nobody has waited may be outdated.
+            readings.retain(|_, reading| {
+                reading.borrow().as_ref().is_none_or(|(_, at)| now < *at + READING_WAIT)
+            });
+            readings.entry(group).or_insert_with(|| start_reading(node, group)).clone()
+        };
+        let read = async { reading.wait_for(Option::is_some).await.ok()?.clone() };
+        let outcome = tokio::time::timeout(READING_WAIT, read).await;
+        if outcome.is_ok() {
+            readings.lock().remove(&group);
+        }
+        let still_reading =
+            GetCopiesResponse { is_reading: true, awaits_replacement: true, ..Default::default() };
+        match outcome {
+            Ok(Some((response, _))) => response,
+            // The node is stopping.
+            Ok(None) => GetCopiesResponse { is_reading: false, ..still_reading },
+            Err(_) => still_reading,
+        }
+    }
+}
+
+fn start_reading(node: &Node, group: GroupId) -> Reading {
+    let (result, reading) = watch::channel(None);
+    let own = node.clone();
+    node.inner.deps.tasks.spawn(async move {
+        if let Some(response) = own.inner.cancel.run_until_cancelled(read(&own, group)).await {
+            result.send_replace(Some((response, own.inner.deps.clock.monotonic())));
+        }
+    });
+    reading
+}
+
+async fn read(node: &Node, group: GroupId) -> GetCopiesResponse {
+    let runs = &node.inner.runs;
+    if group != METADATA_GROUP
+        && (runs.has_gone_back() || runs.is_restored() || !shares_metadata(node).await)
+    {
+        return GetCopiesResponse { awaits_replacement: true, ..GetCopiesResponse::default() };
+    }
+    let own = node.clone();
+    node.run_blocking(move || {
+        let described = describe(&own, group).unwrap_or_else(|error| {
+            // An empty list would mean that this node has no copy.
+            let copy = v1::ReplicaCopy {
+                node_id: own.id(),
+                damage: error.to_string(),
+                ..Default::default()
+            };
+            GetCopiesResponse { copies: vec![copy], ..GetCopiesResponse::default() }
+        });
+        let is_marked =
+            authorization_marker::exists(&*own.inner.deps.disk, &own.inner.config.data_dir);
+        let has_authorization = is_marked.unwrap_or(own.inner.confirmation.had_authorization);
+        GetCopiesResponse { has_authorization, ..described }
+    })
+    .await
+}
+
 /// Whether the node's metadata is the cluster's, so that a group ID means the same partition. It
 /// waits for a node that is switching to recovered metadata.
-pub(super) async fn shares_metadata(node: &Node) -> bool {
+async fn shares_metadata(node: &Node) -> bool {
     let is_shared = || {
         let replica = node.replica(METADATA_GROUP);
         replica.is_some_and(|it| it.replica_view().is_in_service) && !node.has_abandoned_metadata()
@@ -100,7 +225,7 @@ pub(super) async fn shares_metadata(node: &Node) -> bool {
 }
 
 /// Describes this node's copies to the node that coordinates a recovery. Blocks.
-pub(super) fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse, StorageError> {
+fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse, StorageError> {
     let (replicas, clock) = (&node.inner.replicas, &node.inner.deps.clock);
     let is_due = |it: &mut Survey| it.retry_at.is_some_and(|at| at <= clock.monotonic());
     replicas.survey_of(group).lock().take_if(is_due);
@@ -113,7 +238,7 @@ pub(super) fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse,
     }
     // A recovery has already ended the conflict of a replica that is being replaced.
     let conflict =
-        copies.iter().find_map(|copy| copy.conflict).filter(|_| !node.is_replaced(group));
+        copies.iter().find_map(|copy| copy.conflict).filter(|_| !node.repairs().is_replaced(group));
     let conflict_offset = conflict.map(|conflict| conflict.offset);
     let history = copies.first().map(|best| node.engine().history_of(group, best));
     let history = history.map(|history| CopyHistory { conflict_offset, ..history });
@@ -133,7 +258,7 @@ pub(super) fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse,
             || is_damaged,
         damage: copy.damage.unwrap_or_default(),
     });
-    Ok(GetCopiesResponse { copies: reported.collect(), history, awaits_replacement: false })
+    Ok(GetCopiesResponse { copies: reported.collect(), history, ..Default::default() })
 }
 
 /// Whether recovered metadata assigns a replica that this node has given up. The node never creates

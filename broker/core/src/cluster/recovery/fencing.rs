@@ -12,8 +12,8 @@ use futures::future::join_all;
 use highwater_storage::StorageError;
 use highwater_wire::internal::{Fence, PeerBatch};
 
+use super::Fencing;
 use crate::cluster::metadata::Metadata;
-use crate::cluster::node::Node;
 use crate::cluster::peer::PeerState;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
 use crate::replica::unless_corrupt;
@@ -23,44 +23,39 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which unresponsive nodes are polled, and failed sends and saves are retried.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-impl Node {
+impl Fencing<'_> {
     /// Adopts fences from another node of this cluster.
-    pub(crate) fn learn_fences(&self, fences: &[Fence]) {
-        if self.inner.fences.merge(fences) {
+    pub(crate) fn learn_fences(self, fences: &[Fence]) {
+        if self.node.inner.fences.merge(fences) {
             tracing::warn!("a recovery has fenced the replicas that predate it");
-            self.inner.replicas.reopened.notify_one();
+            self.node.inner.replicas.reopened.notify_one();
         }
     }
 
     /// Applies and persists a new fence, and queues it for every connected node.
-    pub(crate) async fn raise_fence(&self, fence: Fence) -> Result<(), StorageError> {
+    pub(crate) async fn raise_fence(self, fence: Fence) -> Result<(), StorageError> {
         self.learn_fences(&[fence]);
         self.save_fences().await?;
         self.send_fences(&mut HashMap::new());
         Ok(())
     }
 
-    pub(crate) async fn save_fences(&self) -> Result<(), StorageError> {
-        let node = self.clone();
-        self.run_blocking(move || node.inner.fences.save()).await
-    }
-
-    /// Whether the metadata applied here predates a recovery of the metadata group.
-    pub(crate) fn has_abandoned_metadata(&self) -> bool {
-        self.inner.fences.version() > 0
-            && self.inner.fences.is_abandoned(self.shared_view().metadata_index)
+    pub(crate) async fn save_fences(self) -> Result<(), StorageError> {
+        let node = self.node.clone();
+        self.node.run_blocking(move || node.inner.fences.save()).await
     }
 
     /// Queries every node after a restart, and adopts its fences and its records of the nodes.
-    pub(crate) async fn query_all_nodes(&self) {
+    pub(crate) async fn query_all_nodes(self) {
         // The tail of the metadata log may add nodes that are missing from its checkpoint.
-        if let Some(replica) = self.replica(METADATA_GROUP) {
+        if let Some(replica) = self.node.replica(METADATA_GROUP) {
             let _ = tokio::time::timeout(RESPONSE_TIMEOUT, replica.wait_until_replayed()).await;
         }
         let mut queried = BTreeSet::new();
         loop {
             // Responses may reveal more nodes and newer addresses.
-            let known = self.other_nodes().into_values().chain(self.inner.config.seeds.clone());
+            let known =
+                self.node.other_nodes().into_values().chain(self.node.inner.config.seeds.clone());
             let new: Vec<String> =
                 known.filter(|address| queried.insert(address.clone())).collect();
             if new.is_empty() {
@@ -73,20 +68,21 @@ impl Node {
     /// Queries nodes for their state and adopts their fences. Returns the responses from this
     /// cluster.
     pub(crate) async fn fetch_peer_states(
-        &self,
+        self,
         addresses: impl IntoIterator<Item = String>,
     ) -> Vec<PeerState> {
-        let own = &self.inner.config.internal_advertise;
+        let own = &self.node.inner.config.internal_advertise;
         let others = addresses.into_iter().filter(|address| address != own);
         let requests: Vec<_> = others.map(|address| self.fetch_peer_state(address)).collect();
         join_all(requests).await.into_iter().flatten().collect()
     }
 
-    async fn fetch_peer_state(&self, address: String) -> Option<PeerState> {
-        let response = self.inner.deps.calls.get_founding_state(&address, self.state_request());
+    async fn fetch_peer_state(self, address: String) -> Option<PeerState> {
+        let response =
+            self.node.inner.deps.calls.get_founding_state(&address, self.node.state_request());
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;
-        self.merge_peer_state(&response);
-        (response.cluster_id == self.inner.membership.cluster_id()).then_some(response)
+        self.node.merge_peer_state(&response);
+        (response.cluster_id == self.node.inner.membership.cluster_id()).then_some(response)
     }
 
     /// Spreads fences and polls for them until the node stops.
@@ -94,63 +90,65 @@ impl Node {
         let work = async { futures::join!(self.spread_fences(), self.poll_unresponsive_nodes()) };
         tokio::select! {
             _ = work => {}
-            () = self.inner.cancel.cancelled() => {}
+            () = self.node.inner.cancel.cancelled() => {}
         }
     }
 
-    async fn spread_fences(&self) {
-        let (mut saved, mut sent) = (self.inner.fences.version(), HashMap::new());
+    async fn spread_fences(self) {
+        let (mut saved, mut sent) = (self.node.inner.fences.version(), HashMap::new());
         loop {
             self.send_fences(&mut sent);
-            let version = self.inner.fences.version();
+            let version = self.node.inner.fences.version();
             if version > saved {
                 match self.save_fences().await {
                     Ok(()) => saved = version,
                     Err(error) => tracing::warn!(%error, "cannot save the fences; retrying"),
                 }
             }
-            let _ = tokio::time::timeout(POLL_INTERVAL, self.inner.fences.changed.notified()).await;
+            let _ = tokio::time::timeout(POLL_INTERVAL, self.node.inner.fences.changed.notified())
+                .await;
         }
     }
 
     /// Sends the fences to each node for which `sent` holds an older version.
-    fn send_fences(&self, sent: &mut HashMap<NodeId, u64>) {
-        let version = self.inner.fences.version();
-        for node in self.shared_view().nodes.keys().filter(|node| **node != self.id()) {
+    fn send_fences(self, sent: &mut HashMap<NodeId, u64>) {
+        let version = self.node.inner.fences.version();
+        for node in self.node.shared_view().nodes.keys().filter(|node| **node != self.node.id()) {
             let sent = sent.entry(*node).or_default();
             // A node that connects later gets them in the handshake.
-            if *sent < version && self.is_alive(*node) {
-                let batch = PeerBatch { fences: self.inner.fences.all(), ..PeerBatch::default() };
-                if self.inner.deps.streams.send(*node, batch) {
+            if *sent < version && self.node.is_alive(*node) {
+                let batch =
+                    PeerBatch { fences: self.node.inner.fences.all(), ..PeerBatch::default() };
+                if self.node.inner.deps.streams.send(*node, batch) {
                     *sent = version;
                 }
             }
         }
     }
 
-    async fn poll_unresponsive_nodes(&self) {
+    async fn poll_unresponsive_nodes(self) {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            let mut unresponsive = self.other_nodes();
-            unresponsive.retain(|node, _| !self.is_alive(*node));
+            let mut unresponsive = self.node.other_nodes();
+            unresponsive.retain(|node, _| !self.node.is_alive(*node));
             self.fetch_peer_states(unresponsive.into_values()).await;
         }
     }
 
     /// Whether the partition replica on this node's disk predates a recovery of its partition.
-    pub(crate) fn has_fenced_replica(&self, raft_group: GroupId) -> Result<bool, StorageError> {
-        let first = self.inner.fences.get(raft_group).first_replica_id;
+    pub(crate) fn has_fenced_replica(self, raft_group: GroupId) -> Result<bool, StorageError> {
+        let first = self.node.inner.fences.get(raft_group).first_replica_id;
         if first == 0 {
             return Ok(false);
         }
-        Ok(unless_corrupt(self.engine().replica_of(raft_group))?.is_some_and(|id| id < first))
+        Ok(unless_corrupt(self.node.engine().replica_of(raft_group))?.is_some_and(|id| id < first))
     }
 
     /// Sets aside partition replicas that are fenced, or whose topics the metadata no longer
     /// knows. Returns whether none is left.
-    pub(crate) async fn set_aside_abandoned(&self, metadata: &Metadata) -> bool {
-        let engine = self.engine().clone();
-        let Ok(on_disk) = self.run_blocking(move || engine.groups_on_disk()).await else {
+    pub(crate) async fn set_aside_abandoned(self, metadata: &Metadata) -> bool {
+        let engine = self.node.engine().clone();
+        let Ok(on_disk) = self.node.run_blocking(move || engine.groups_on_disk()).await else {
             return false;
         };
         let mut is_done = true;
@@ -160,7 +158,7 @@ impl Node {
             }
             // The directory is locked, so retry later. A running repair will abort because of the
             // fence, and a running recovery installs its own replica.
-            let Some(_lock) = self.inner.replicas.try_lock(raft_group) else {
+            let Some(_lock) = self.node.inner.replicas.try_lock(raft_group) else {
                 is_done = false;
                 continue;
             };
@@ -176,10 +174,10 @@ impl Node {
         is_done
     }
 
-    pub(crate) async fn set_aside(&self, raft_group: GroupId) -> Result<(), StorageError> {
-        let to = self.engine().set_aside(raft_group).await?;
-        self.inner.leadership.forget(raft_group);
-        self.inner.replicas.clear_out_of_service(raft_group);
+    pub(crate) async fn set_aside(self, raft_group: GroupId) -> Result<(), StorageError> {
+        let to = self.node.engine().set_aside(raft_group).await?;
+        self.node.inner.leadership.forget(raft_group);
+        self.node.inner.replicas.clear_out_of_service(raft_group);
         tracing::warn!(raft_group, to = %to.display(), "set aside an abandoned replica");
         Ok(())
     }
@@ -188,7 +186,7 @@ impl Node {
     /// or belongs to a topic whose tombstone expired while this node was replaced.
     /// After a conflict, the kept metadata may have issued the same IDs for something else.
     pub(crate) fn has_abandoned_replica(
-        &self,
+        self,
         metadata: &Metadata,
         raft_group: GroupId,
     ) -> Result<bool, StorageError> {
@@ -197,19 +195,19 @@ impl Node {
         }
         let is_forgotten = raft_group < metadata.next_group_id
             && metadata.topics.partition(raft_group).is_none()
-            && self.is_caught_up();
+            && self.node.is_caught_up();
         if raft_group >= metadata.id_floor && !is_forgotten {
             return Ok(false);
         }
         if let Some((topic, number, partition)) = metadata.topics.locate(raft_group) {
-            let Some(state) = unless_corrupt(self.engine().state_of(raft_group))? else {
+            let Some(state) = unless_corrupt(self.node.engine().state_of(raft_group))? else {
                 return Ok(false);
             };
             // A later replica may be unknown only because its reassignment was discarded.
-            let is_known = state.joined || partition.knows(state.replica_id, self.id());
+            let is_known = state.joined || partition.knows(state.replica_id, self.node.id());
             return Ok(!is_known || (&state.topic_id, state.partition) != (&topic.id, number));
         }
-        let topic_id = unless_corrupt(self.engine().topic_of(raft_group))?;
+        let topic_id = unless_corrupt(self.node.engine().topic_of(raft_group))?;
         Ok(!topic_id.is_some_and(|id| metadata.deleted_topic_ids.contains_key(&id)))
     }
 }

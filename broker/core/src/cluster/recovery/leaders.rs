@@ -1,4 +1,4 @@
-//! Checks that a group needs a recovery, and that the recovered replica leads it afterwards.
+//! Finds a group's leader before a recovery, and checks that the recovered replica leads it afterwards.
 //!
 //! Both ask the nodes themselves, because this node learns of a new leader only some time after its
 //! election.
@@ -8,69 +8,42 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_wire::internal::{Fence, GetMembersRequest, GroupMembers};
-use highwater_wire::v1::ReplicaCopy;
 
 use super::copies::FoundCopies;
 use super::peers::ask;
-use super::voters::Voters;
+use super::planner::Leadership;
 use super::{LostGroup, recovery_error};
 use crate::cluster::membership::majority::{quorum_shortfall, voters_of};
 use crate::cluster::node::Node;
 use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
-use crate::findings::format_list;
 
 /// How long a leader may take to be elected, or to hear from its followers.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Why a group needs a recovery.
-pub(super) enum Need {
-    /// It has lost its majority, or is in conflict.
-    Lost,
-    /// It has moved to these nodes, which a recovery of the metadata has forgotten. Neither a move nor
-    /// a repair can change its members then.
-    Misassigned(Vec<NodeId>),
-}
-
-/// Fails while the group has a leader or could elect one, since no data needs to be given up then.
-pub(super) async fn find_need(
+/// Asks this node and the running ones whether one of them leads the group.
+pub(super) async fn find_leadership(
     node: &Node,
     lost: &LostGroup,
     found: &FoundCopies,
-    voters: &Voters,
-) -> Result<Need, String> {
+) -> Leadership {
     let copies = &found.replicas.copies;
     let mut others = node.other_nodes();
     others.retain(|id, _| node.is_alive(*id) || copies.iter().any(|copy| copy.node_id == *id));
-    let report = settled_members(node, lost.group, &others).await.map_err(|id| {
-        format!("node {id} may lead the group, but does not respond; try again, or restart it")
-    })?;
-    if let Some(report) = report {
-        let voters = voters_of(&report);
-        if lost.partition.as_ref().is_some_and(|it| node.metadata().lacks_move(it, &voters)) {
-            return Ok(Need::Misassigned(voters.into_values().collect()));
-        }
-        if has_majority(&report) {
-            let why =
-                "the group has a leader and a majority of its replicas, and needs no recovery";
-            return Err(why.to_owned());
-        }
+    let report = match settled_members(node, lost.group, &others).await {
+        Ok(Some(report)) => report,
+        Ok(None) => return Leadership::None,
+        Err(unresponsive) => return Leadership::Unknown(unresponsive),
+    };
+    let voters = voters_of(&report);
+    if lost.partition.as_ref().is_some_and(|it| node.metadata().lacks_move(it, &voters)) {
+        Leadership::Misassigned(voters.into_values().collect())
+    } else if has_majority(&report) {
+        Leadership::Serving
+    } else {
+        Leadership::None
     }
-    if let Some(nodes) = &voters.moved_to {
-        return Ok(Need::Misassigned(nodes.clone()));
-    }
-    let is_usable =
-        |copy: &&ReplicaCopy| voters.includes(copy) && copy.damage.is_empty() && !copy.is_set_aside;
-    let mut usable: Vec<NodeId> = copies.iter().filter(is_usable).map(|it| it.node_id).collect();
-    usable.sort_unstable();
-    if usable.len() > voters.count() / 2 {
-        return Err(format!(
-            "the group has a majority of its replicas (on node {}) and will elect a leader; 'cluster health' shows what it is waiting for",
-            format_list(&usable)
-        ));
-    }
-    Ok(Need::Lost)
 }
 
 fn has_majority(report: &GroupMembers) -> bool {
@@ -117,7 +90,7 @@ pub(super) async fn confirm_recovery(
     };
     // The recovery is durable, however long the election takes.
     _ = tokio::time::timeout(LEADER_TIMEOUT, elected).await;
-    node.fetch_peer_states(addresses).await;
+    node.fencing().fetch_peer_states(addresses).await;
     check_is_latest(node, fence)
 }
 

@@ -12,8 +12,8 @@ use highwater_storage::{CompactedReceiver, StagedCompaction};
 use highwater_wire::internal::{ReadCompactedRequest, ReadCompactedResponse};
 use tokio::sync::{Semaphore, mpsc};
 
+use super::Repairs;
 use crate::cluster::NodeId;
-use crate::cluster::node::Node;
 use crate::error::BrokerError;
 use crate::replica::SegmentTransfer;
 
@@ -22,14 +22,14 @@ const CHUNK_BYTES: u64 = 1 << 20;
 /// Maximum number of concurrent transfers.
 const PULLS_MAX: usize = 4;
 
-impl Node {
+impl Repairs<'_> {
     /// Runs requested transfers until the node stops.
     pub(crate) async fn pull_loop(self, mut transfers: mpsc::UnboundedReceiver<SegmentTransfer>) {
         let slots = Arc::new(Semaphore::new(PULLS_MAX));
         let mut pulls = FuturesUnordered::new();
         loop {
             tokio::select! {
-                () = self.inner.cancel.cancelled() => return,
+                () = self.node.inner.cancel.cancelled() => return,
                 pull = transfers.recv() => match pull {
                     Some(pull) => pulls.push(self.pull(pull, &slots)),
                     None => return,
@@ -39,22 +39,26 @@ impl Node {
         }
     }
 
-    async fn pull(&self, pull: SegmentTransfer, slots: &Semaphore) {
+    async fn pull(self, pull: SegmentTransfer, slots: &Semaphore) {
         let SegmentTransfer { group, from_node, receiver, done } = pull;
         let Ok(_slot) = slots.acquire().await else { return };
         done(self.receive(group, from_node, receiver, slots).await);
     }
 
     async fn receive(
-        &self,
+        self,
         group_id: u64,
         from_node: NodeId,
         mut receiver: CompactedReceiver,
         slots: &Semaphore,
     ) -> Result<StagedCompaction, String> {
         while let Some(wanted) = receiver.wanted() {
-            let address =
-                self.shared_view().nodes.get(&from_node).map(|node| node.internal_address.clone());
+            let address = self
+                .node
+                .shared_view()
+                .nodes
+                .get(&from_node)
+                .map(|node| node.internal_address.clone());
             let address =
                 address.ok_or_else(|| format!("the address of node {from_node} is unknown"))?;
             let request = ReadCompactedRequest {
@@ -64,8 +68,8 @@ impl Node {
                 bytes_max: wanted.bytes.min(CHUNK_BYTES),
             };
             let transfers = || PULLS_MAX - slots.available_permits();
-            self.pace_transfer(group_id, from_node, request.bytes_max, transfers).await;
-            let response = self.inner.deps.calls.read_compacted(&address, request).await;
+            self.node.pace_transfer(group_id, from_node, request.bytes_max, transfers).await;
+            let response = self.node.inner.deps.calls.read_compacted(&address, request).await;
             let data = response.map_err(|error| error.to_string())?.data;
             let written =
                 self.write_blocking(move || receiver.take(&data).map(|()| receiver)).await?;
@@ -75,29 +79,37 @@ impl Node {
     }
 
     async fn write_blocking<T: Send + 'static>(
-        &self,
+        self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
-        let done = self.inner.deps.tasks.run_blocking(work).await;
+        let done = self.node.inner.deps.tasks.run_blocking(work).await;
         done.map_err(|error| format!("writing compacted segments failed: {error}"))
     }
 
     /// Handles `NodeService.ReadCompacted`.
     pub fn read_compacted(
-        &self,
+        self,
         request: &ReadCompactedRequest,
     ) -> Result<ReadCompactedResponse, BrokerError> {
         let not_ready = |why: String| BrokerError::NotReady { why };
         let group = request.group_id;
-        let handle = self
-            .engine()
-            .get(group)
-            .ok_or_else(|| not_ready(format!("no replica of group {group} is in service here")))?;
+        let handle =
+            self.node.engine().get(group).ok_or_else(|| {
+                not_ready(format!("no replica of group {group} is in service here"))
+            })?;
         let bytes_max = request.bytes_max.min(CHUNK_BYTES);
         let data = handle.read_compacted(request.file, request.from, bytes_max)?;
-        self.inner.moves.record_copy(group, self.inner.deps.clock.monotonic());
+
         let replaced_error =
             || not_ready(format!("file {} of group {group} was replaced", request.file));
-        Ok(ReadCompactedResponse { data: data.ok_or_else(replaced_error)? })
+        let data = data.ok_or_else(replaced_error)?;
+        let now = self.node.inner.deps.clock.monotonic();
+        *handle.shared.compacted_fetched_at.lock() = Some(now);
+        let segments =
+            handle.shared.reader.compacted.manifest().into_iter().flat_map(|it| it.segments);
+        let earlier: u64 =
+            segments.take_while(|it| it.file != request.file).map(|it| it.bytes).sum();
+        self.node.inner.moves.record_copy(group, earlier + request.from + data.len() as u64, now);
+        Ok(ReadCompactedResponse { data })
     }
 }

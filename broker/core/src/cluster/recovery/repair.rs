@@ -5,7 +5,7 @@
 
 mod plan;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 
 pub(crate) use self::plan::RepairError;
 use self::plan::{Action, FetchFailure, PlanInput, plan};
+use super::Repairs;
 use super::sources;
 use crate::backoff::Backoff;
 use crate::cluster::node::Node;
@@ -52,7 +53,7 @@ fn remedy(node: &Node, group: GroupId) -> String {
     format!("remove the cause and restart the node, or else run 'broker-cli cluster {command}'")
 }
 
-impl Node {
+impl Repairs<'_> {
     /// Repairs corrupt replicas, a few at a time, until the node stops.
     pub(crate) async fn repair_loop(self) {
         let slots = Semaphore::new(REPAIRS_MAX);
@@ -62,9 +63,9 @@ impl Node {
         let mut reopen_in = Duration::ZERO;
         loop {
             tokio::select! {
-                () = self.inner.cancel.cancelled() => return,
+                () = self.node.inner.cancel.cancelled() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {
-                    let (out, damaged) = (self.inner.replicas.out_of_service(), self.inner.replicas.damaged());
+                    let (out, damaged) = (self.node.inner.replicas.out_of_service(), self.node.inner.replicas.damaged());
                     reopen_in = reopen_in.saturating_sub(POLL_INTERVAL);
                     let may_reopen = reopen_in.is_zero();
                     if !out.values().any(|state| state.is_transient) {
@@ -92,13 +93,13 @@ impl Node {
     }
 
     /// Retries opening a replica that failed with an I/O error.
-    async fn retry_opening(&self, group: GroupId) {
-        let replicas = &self.inner.replicas;
+    async fn retry_opening(self, group: GroupId) {
+        let replicas = &self.node.inner.replicas;
         let Some(_lock) = replicas.try_lock(group) else { return };
         // Its topic may have been deleted since this was planned.
         if replicas.is_out_of_service(group) {
-            let node = self.clone();
-            match self.run_blocking(move || node.reopen(group)).await {
+            let node = self.node.clone();
+            match self.node.run_blocking(move || node.reopen(group)).await {
                 Ok(()) => {
                     tracing::info!(group, "opened a replica that had failed to open");
                     replicas.clear_out_of_service(group);
@@ -114,27 +115,28 @@ impl Node {
     }
 
     /// Whether the local replica is superseded, fenced or orphaned, and so must not be repaired.
-    pub(crate) fn is_replaced(&self, group: GroupId) -> bool {
+    pub(crate) fn is_replaced(self, group: GroupId) -> bool {
         // After a read error, the repair fails too and is retried.
-        let is_superseded = |newer| matches!(self.engine().is_superseded(group, newer), Ok(true));
+        let is_superseded =
+            |newer| matches!(self.node.engine().is_superseded(group, newer), Ok(true));
         if group == METADATA_GROUP {
-            let newer = self.inner.membership.joined.metadata_replica();
+            let newer = self.node.inner.membership.joined.metadata_replica();
             return newer.is_some_and(|new| is_superseded(new.replica));
         }
-        let metadata = self.metadata();
-        if matches!(self.has_abandoned_replica(&metadata, group), Ok(true)) {
+        let metadata = self.node.metadata();
+        if matches!(self.node.fencing().has_abandoned_replica(&metadata, group), Ok(true)) {
             return true;
         }
         let Some(partition) = metadata.topics.partition(group) else { return false };
-        let assigned = partition.assigned_to(self.id());
+        let assigned = partition.assigned_to(self.node.id());
         let newer = assigned.filter(|assigned| !partition.is_founding(*assigned));
         newer.is_some_and(is_superseded)
     }
 
     /// Retries a repair until the replica is repaired or replaced. Returns `group`.
-    async fn repair_until_done(&self, group: GroupId, slots: &Semaphore) -> GroupId {
+    async fn repair_until_done(self, group: GroupId, slots: &Semaphore) -> GroupId {
         loop {
-            let lock = self.inner.replicas.lock(group).await;
+            let lock = self.node.inner.replicas.lock(group).await;
             let outcome = match self.is_replaced(group) {
                 true if group == METADATA_GROUP => self.install_new_metadata_replica().await,
                 true => Ok(()),
@@ -146,7 +148,7 @@ impl Node {
                 Err(RepairError::Transient(why)) => self.back_off(group, &why).await,
                 Err(RepairError::Permanent(why)) => {
                     tracing::error!(group, %why, "the replica cannot be repaired");
-                    self.inner.deps.metrics.repaired(false, 0);
+                    self.node.inner.deps.metrics.repaired(false, 0);
                     self.wait_until_replaced(group, &why).await;
                     return group;
                 }
@@ -155,13 +157,13 @@ impl Node {
     }
 
     /// Requests a replacement for an unrepairable replica, and waits for it.
-    async fn wait_until_replaced(&self, group: GroupId, why: &str) {
-        while self.inner.replicas.is_out_of_service(group) {
+    async fn wait_until_replaced(self, group: GroupId, why: &str) {
+        while self.node.inner.replicas.is_out_of_service(group) {
             let replaced = match group {
                 METADATA_GROUP => {
                     // A recovery may be replacing the directory.
-                    let _lock = self.inner.replicas.lock(group).await;
-                    match self.inner.replicas.is_out_of_service(group) {
+                    let _lock = self.node.inner.replicas.lock(group).await;
+                    match self.node.inner.replicas.is_out_of_service(group) {
                         true => self.replace_local_metadata_replica().await,
                         false => Ok(()),
                     }
@@ -170,26 +172,29 @@ impl Node {
             };
             let next = match replaced {
                 Ok(()) => "a new replica will replace it".to_owned(),
-                Err(blocker) if self.has_confirmed_leader(group).await => blocker,
+                Err(blocker) if self.node.has_confirmed_leader(group).await => blocker,
                 Err(blocker) => {
                     format!("{blocker}; if no other replica can lead, {SALVAGE_REMEDY}")
                 }
             };
-            self.inner.replicas.set_repair_status(group, format!("not possible: {why}; {next}"));
+            self.node
+                .inner
+                .replicas
+                .set_repair_status(group, format!("not possible: {why}; {next}"));
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
 
-    async fn back_off(&self, group: GroupId, why: &str) {
-        self.inner.replicas.set_repair_status(group, format!("waiting: {why}"));
+    async fn back_off(self, group: GroupId, why: &str) {
+        self.node.inner.replicas.set_repair_status(group, format!("waiting: {why}"));
         tokio::time::sleep(RETRY_BACKOFF).await;
     }
 
     /// Delays a repair on a full disk, where the replica would fail again after a scan of its whole
     /// log. The delay is bounded, because only a replica in service can free its own space.
-    async fn wait_for_space(&self, group: GroupId) {
+    async fn wait_for_space(self, group: GroupId) {
         for _ in 0..FULL_DISK_BACKOFFS_MAX {
-            if !self.is_disk_full() || !self.inner.replicas.is_out_of_service(group) {
+            if !self.node.is_disk_full() || !self.node.inner.replicas.is_out_of_service(group) {
                 return;
             }
             self.back_off(group, "the disk is full").await;
@@ -197,34 +202,35 @@ impl Node {
     }
 
     /// Returns the local replicas that are out of service.
-    pub fn quarantined_replicas(&self) -> Vec<(GroupId, QuarantinedReplica)> {
-        let node = self.id();
+    pub fn quarantined_replicas(self) -> Vec<(GroupId, QuarantinedReplica)> {
+        let node = self.node.id();
         let replica = |(group, Quarantine { why, is_damage }, repair): (_, _, String)| {
-            let repair = if is_damage || !repair.is_empty() { repair } else { remedy(self, group) };
+            let repair =
+                if is_damage || !repair.is_empty() { repair } else { remedy(self.node, group) };
             (group, QuarantinedReplica { node, why, repair })
         };
-        self.inner.replicas.unusable().into_iter().map(replica).collect()
+        self.node.inner.replicas.unusable().into_iter().map(replica).collect()
     }
 
-    async fn repair(&self, group: GroupId, slots: &Semaphore) -> Result<(), RepairError> {
-        if let Some(quarantine) = self.engine().get(group).and_then(|h| h.quarantined()) {
+    async fn repair(self, group: GroupId, slots: &Semaphore) -> Result<(), RepairError> {
+        if let Some(quarantine) = self.node.engine().get(group).and_then(|h| h.quarantined()) {
             let out = OutOfService { quarantine, is_transient: false, repair: String::new() };
-            self.inner.replicas.mark_out_of_service(group, out);
-            self.engine().take_out_of_service(group).await;
+            self.node.inner.replicas.mark_out_of_service(group, out);
+            self.node.engine().take_out_of_service(group).await;
             self.wait_for_space(group).await;
         }
         let mut slot = slots.acquire().await;
-        if !self.inner.replicas.is_out_of_service(group) {
+        if !self.node.inner.replicas.is_out_of_service(group) {
             return Ok(());
         }
-        self.inner.replicas.start_repair_status(group, "scanning for damage");
-        let engine = self.engine().clone();
-        let started = self.run_blocking(move || engine.begin_repair(group)).await;
+        self.node.inner.replicas.start_repair_status(group, "scanning for damage");
+        let engine = self.node.engine().clone();
+        let started = self.node.run_blocking(move || engine.begin_repair(group)).await;
         let mut repair = started.map_err(|error| plan::classify_scan_failure(&error))?;
         let mut entries = 0;
         while repair.gap().is_some() {
             // The topic may also have been deleted meanwhile.
-            if self.is_replaced(group) || !self.inner.replicas.is_out_of_service(group) {
+            if self.is_replaced(group) || !self.node.inner.replicas.is_out_of_service(group) {
                 return Ok(());
             }
             let filled;
@@ -232,9 +238,9 @@ impl Node {
             match filled {
                 Ok(count) => {
                     entries += count;
-                    self.inner.replicas.forget_survey(group);
+                    self.node.inner.replicas.forget_survey(group);
                     let status = "fetching entries from other replicas".to_owned();
-                    self.inner.replicas.set_repair_status(group, status);
+                    self.node.inner.replicas.set_repair_status(group, status);
                 }
                 Err(RepairError::Transient(why)) => {
                     let why = format!("{why}; unless another replica returns, {SALVAGE_REMEDY}");
@@ -252,16 +258,16 @@ impl Node {
         }
         let segments = repair.segments_repaired();
         drop(repair);
-        if !self.inner.replicas.is_out_of_service(group) {
+        if !self.node.inner.replicas.is_out_of_service(group) {
             return Ok(());
         }
-        let node = self.clone();
-        if let Err(error) = self.run_blocking(move || node.reopen(group)).await {
-            self.inner.replicas.mark_failed(group, &error);
+        let node = self.node.clone();
+        if let Err(error) = self.node.run_blocking(move || node.reopen(group)).await {
+            self.node.inner.replicas.mark_failed(group, &error);
             return plan::classify_reopen_failure(&error);
         }
-        self.inner.replicas.clear_out_of_service(group);
-        self.inner.deps.metrics.repaired(true, entries);
+        self.node.inner.replicas.clear_out_of_service(group);
+        self.node.inner.deps.metrics.repaired(true, entries);
         tracing::info!(group, segments, entries, "repaired a replica and returned it to service");
         Ok(())
     }
@@ -269,7 +275,7 @@ impl Node {
     /// Fills as much of the gap as possible from the first replica with matching entries. Returns
     /// the number of entries fetched.
     async fn fill_gap(
-        &self,
+        self,
         group: GroupId,
         mut repair: Repair,
     ) -> (Repair, Result<u64, RepairError>) {
@@ -283,7 +289,7 @@ impl Node {
             let Some(gap) = repair.gap() else { break };
             let (first, last) = (gap.first_index, gap.end_index - 1);
             tracing::debug!(group, first, last, node, "fetching entries for a repair");
-            let (entries, origin) = match sources::fetch(self, &address, group, gap).await {
+            let (entries, origin) = match sources::fetch(self.node, &address, group, gap).await {
                 Ok(Supply::Entries(entries, origin)) => (entries, origin),
                 Ok(Supply::NoneBefore(first_index)) => {
                     failures.push((node, FetchFailure::Dropped { first_index }));
@@ -295,7 +301,7 @@ impl Node {
                 }
             };
             let count = entries.len() as u64;
-            let supplying = self.run_blocking(move || {
+            let supplying = self.node.run_blocking(move || {
                 let outcome = repair.supply(&entries, origin);
                 (repair, outcome)
             });
@@ -315,29 +321,9 @@ impl Node {
     }
 
     /// Returns the other nodes that hold a replica of a group, with their addresses.
-    fn replica_sources(&self, group: GroupId) -> Result<Vec<(NodeId, String)>, RepairError> {
-        let nodes = self.engine().nodes_of(group);
+    fn replica_sources(self, group: GroupId) -> Result<Vec<(NodeId, String)>, RepairError> {
+        let nodes = self.node.engine().nodes_of(group);
         let nodes = nodes.map_err(|error| plan::classify_scan_failure(&error.into()))?;
-        plan::repair_sources(self.id(), &nodes, self.other_nodes())
-    }
-
-    /// Returns the other nodes with their addresses. Without metadata, these are the nodes known
-    /// when this one became a member.
-    pub(crate) fn other_nodes(&self) -> BTreeMap<NodeId, String> {
-        let metadata = self.metadata();
-        let mut nodes = self.inner.addresses.nodes(&metadata);
-        nodes.remove(&self.id());
-        nodes.into_iter().map(|(id, node)| (id, node.internal_address)).collect()
-    }
-
-    pub(crate) async fn run_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> T {
-        match self.inner.deps.tasks.run_blocking(work).await {
-            Ok(done) => done,
-            // The runtime cancels the task only at shutdown, when this future is no longer polled.
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
-        }
+        plan::repair_sources(self.node.id(), &nodes, self.node.other_nodes())
     }
 }

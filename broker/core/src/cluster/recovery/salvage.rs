@@ -14,8 +14,8 @@ const RANGES_NAMED_MAX: usize = 8;
 const GAPS_RECORDED_MAX: usize = 64;
 
 /// What the loss of changes to the metadata may mean for access.
-pub(super) const ACCESS_CHANGES: &str = "authorization may be off again, or revoked users and keys \
-    valid; check 'broker-cli auth status' and 'user list' at once";
+pub(super) const ACCESS_CHANGES: &str =
+    "revoked users and keys may be valid again; check 'broker-cli user list' at once";
 
 /// What a salvage does.
 #[derive(Clone, Debug, Default)]

@@ -155,27 +155,27 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
     let is_retired = |group| {
         engine.conflict_of(group).is_some()
             || (metadata.id_floor > 0
-                && matches!(node.has_abandoned_replica(&metadata, group), Ok(true)))
+                && matches!(node.fencing().has_abandoned_replica(&metadata, group), Ok(true)))
     };
     let failed = |error| storage_failure(node, &error);
-    let mut copies = engine.retired_directories(is_retired).map_err(failed)?;
-    copies.retain(|(group, _)| *group != METADATA_GROUP);
+
     let mut response = InspectSetAsideResponse::default();
     match request {
         Some(Request::List(v1::ListSetAsideRequest { topic, .. })) => {
+            let mut copies = engine.retired_directories(is_retired).map_err(failed)?;
+            copies.retain(|(group, _)| *group != METADATA_GROUP);
             let describe = |(group, directory)| describe(node, &metadata, group, directory, &topic);
             response.copies = copies.into_iter().filter_map(describe).collect();
         }
         Some(Request::Read(v1::ReadSetAsideRequest { directory, offset, .. })) => {
-            // The client's text never becomes a path.
-            let copy = copies.iter().find(|(_, own)| *own == directory);
-            let (group, directory) = copy.ok_or_else(|| {
+            let group = engine.retired_group(&directory, is_retired).map_err(failed)?;
+            let group = group.filter(|group| *group != METADATA_GROUP).ok_or_else(|| {
                 invalid(
                     "directory",
                     format!("node {} has no such copy; it may have been moved", node.id()),
                 )
             })?;
-            let copy = engine.retired_copy(*group, directory).map_err(failed)?;
+            let copy = engine.retired_copy(group, &directory).map_err(failed)?;
             let from = u64::try_from(offset)
                 .map_err(|_| invalid("offset", "must not be negative".into()))?;
             let read = engine.read_retired(&copy, from).map_err(failed)?;
@@ -256,9 +256,11 @@ fn add_offsets(
             let (gaps, are_all) = history.gaps_since(state.group_id, epoch);
             described.has_unknown_gaps = !are_all;
             for gap in gaps {
-                if node
-                    .engine()
-                    .has_events(copy, gap.start.unsigned_abs()..gap.end.unsigned_abs())?
+                let offsets = gap.start.unsigned_abs()..gap.end.unsigned_abs();
+                // One flipped bit loses a whole batch, whose other events are intact.
+                let has_several = offsets.end - offsets.start > 1;
+                if node.engine().has_events(copy, offsets.clone())?
+                    || (has_several && node.engine().has_damage(copy, offsets)?)
                 {
                     described.gaps.push(gap);
                 }

@@ -7,6 +7,7 @@ use highwater_storage::{EntryMeta, Gap, Origin, Source, StoredEntry, Supply};
 use highwater_wire::internal::{FetchEntriesRequest, FetchEntriesResponse, LogEntry};
 use parking_lot::Mutex;
 
+use super::Repairs;
 use crate::cluster::node::Node;
 use crate::cluster::view::TopicView;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
@@ -20,14 +21,14 @@ const ATTEMPTS_MAX: u32 = 5;
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
-impl Node {
+impl Repairs<'_> {
     /// Handles `NodeService.FetchEntries`. Blocks.
     pub fn fetch_entries(
-        &self,
+        self,
         request: &FetchEntriesRequest,
     ) -> Result<FetchEntriesResponse, BrokerError> {
         let gap = Gap { first_index: request.first_index, end_index: request.end_index };
-        let handle = self.engine().get(request.group_id);
+        let handle = self.node.engine().get(request.group_id);
         let first_index = handle.as_ref().map_or(0, |handle| handle.first_index());
         let supply = match handle {
             _ if gap.first_index < first_index => Supply::NoneBefore(first_index),
@@ -36,7 +37,7 @@ impl Node {
                     handle.entries(gap.first_index, gap.end_index, FETCH_BYTES)?;
                 Supply::Entries(entries, origin)
             }
-            None => supply_from_damaged(self, request.group_id, gap)?,
+            None => supply_from_damaged(self.node, request.group_id, gap)?,
         };
         Ok(match supply {
             Supply::NoneBefore(first_index) => {
@@ -57,11 +58,11 @@ fn supply_from_damaged(node: &Node, group: GroupId, gap: Gap) -> Result<Supply, 
     let (engine, metadata) = (node.engine(), node.metadata());
     let is_own = |(topic, ..): (&TopicView, _, _)| {
         matches!(engine.is_of_other_topic(&engine.group_dir(group), &topic.id), Ok(false))
-            && matches!(node.has_abandoned_replica(&metadata, group), Ok(false))
+            && matches!(node.fencing().has_abandoned_replica(&metadata, group), Ok(false))
     };
     let is_source = node.inner.replicas.damaged().contains(&group)
         && match group {
-            METADATA_GROUP => !node.is_replaced(group),
+            METADATA_GROUP => !node.repairs().is_replaced(group),
             _ => metadata.topics.locate(group).is_some_and(is_own),
         };
     let supply = match is_source {

@@ -16,8 +16,8 @@ use highwater_remote::{ErrorKind, Store, StoreError};
 use highwater_wire::v1::{self, UploadsChoice};
 
 use self::plan::{RecoveryPlan, SurvivingCopy};
-use crate::cluster::node::Node;
-use crate::cluster::{GroupId, NodeId};
+use super::{Recovery, planner};
+use crate::cluster::GroupId;
 use crate::internal_topics::is_internal;
 
 /// The wait for the store's first response, which is short because every partition waits for it.
@@ -80,6 +80,14 @@ impl Uploads {
         Some(unverified.first()?.base_offset..unverified.last()?.end_offset)
     }
 
+    pub(super) fn state(&self) -> planner::Store {
+        match (self, self.newest()) {
+            (Self::Unknown { .. }, _) => planner::Store::Unreadable,
+            (_, Some(_)) => planner::Store::HasEvents,
+            (_, None) => planner::Store::Empty,
+        }
+    }
+
     /// Returns the end of the newest history.
     pub(super) fn end_offset(&self) -> u64 {
         self.newest().map_or(0, |history| history.offsets().end)
@@ -126,9 +134,9 @@ async fn within<T>(
     }
 }
 
-impl Node {
-    pub(super) async fn find_uploads(&self, group: GroupId) -> Uploads {
-        let metadata = self.metadata();
+impl Recovery<'_> {
+    pub(super) async fn find_uploads(self, group: GroupId) -> Uploads {
+        let metadata = self.node.metadata();
         let Some((topic, partition, _)) = metadata.topics.locate(group) else {
             return Uploads::None;
         };
@@ -137,7 +145,7 @@ impl Node {
         let has_uploaded = is_tiered && metadata.tiering.url().is_some();
         let may_have_forgotten = metadata.id_floor > 0
             && !is_internal(&topic.name)
-            && self.engine().remote_store().is_some();
+            && self.node.engine().remote_store().is_some();
         if !has_uploaded && !may_have_forgotten {
             return Uploads::None;
         }
@@ -151,9 +159,9 @@ impl Node {
     }
 
     /// Returns this node's store, if it responds and is the one that the cluster has used.
-    async fn cluster_store(&self) -> Result<Arc<dyn Store>, String> {
-        let (node, metadata) = (self.id(), self.metadata());
-        let store = self.engine().remote_store();
+    async fn cluster_store(self) -> Result<Arc<dyn Store>, String> {
+        let (node, metadata) = (self.node.id(), self.node.metadata());
+        let store = self.node.engine().remote_store();
         let store = store.ok_or_else(|| format!("node {node} has no remote.url"))?;
         let listing = store.list_directories(&metadata.cluster_id);
         let is_empty = within(FIRST_RESPONSE_TIMEOUT, listing).await?.is_empty();
@@ -167,7 +175,7 @@ impl Node {
 
     /// Decides how a partition would continue from `copy`.
     pub(super) async fn plan_recovery(
-        &self,
+        self,
         group: GroupId,
         uploads: &Uploads,
         copy: &SurvivingCopy,
@@ -180,7 +188,7 @@ impl Node {
             }
             Uploads::Unknown { why, .. } => RecoveryPlan::without_store(copy, why, choice),
             Uploads::Found(store, stored) => {
-                let history = Arc::clone(&self.metadata().log_history);
+                let history = Arc::clone(&self.node.metadata().log_history);
                 let truncated_since = move |epoch| history.truncated_since(group, epoch);
                 let plan = RecoveryPlan::new(&**store, stored, copy, &truncated_since, choice);
                 let plan = within(READ_TIMEOUT, plan).await;
@@ -190,10 +198,9 @@ impl Node {
     }
 
     /// Lists the partitions in the store that this node's metadata lacks.
-    #[doc(hidden)]
-    pub async fn unknown_uploads(&self) -> Result<Vec<v1::UnknownUploads>, String> {
-        let metadata = self.metadata();
-        if metadata.tiering.url().is_none() && self.engine().remote_store().is_none() {
+    pub async fn unknown_uploads(self) -> Result<Vec<v1::UnknownUploads>, String> {
+        let metadata = self.node.metadata();
+        if metadata.tiering.url().is_none() && self.node.engine().remote_store().is_none() {
             return Ok(Vec::new());
         }
         let (store, cluster_id) = (self.cluster_store().await?, metadata.cluster_id.as_str());
@@ -229,18 +236,4 @@ async fn unknown_in_topic(
     unknown.topic = newest.map(|history| history.manifest.topic).unwrap_or_default();
     (unknown.topic_id, unknown.partitions) = (topic_id, partitions);
     Ok(Some(unknown))
-}
-
-/// Converts the plan for a recovery from `node`.
-pub(super) fn describe_plan(node: NodeId, plan: &RecoveryPlan) -> v1::RecoveryPlan {
-    let mut described = v1::RecoveryPlan::default();
-    (described.node_id, described.end_offset) = (node, plan.end_offset.cast_signed());
-    described.continues_uploads = plan.continuation.is_some();
-    described.warnings.clone_from(&plan.warnings);
-    described.obstacle = plan.obstacle.clone().unwrap_or_default();
-    if let Some(salvage) = plan.salvage.clone() {
-        described.is_salvage = true;
-        (described.lost, described.withheld) = (salvage.lost, salvage.withheld);
-    }
-    described
 }

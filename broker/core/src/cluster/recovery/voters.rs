@@ -9,8 +9,9 @@ use crate::cluster::NodeId;
 use crate::cluster::node::Node;
 
 /// The voters of a group that has no leader.
+#[derive(Default)]
 pub(super) struct Voters {
-    nodes: Vec<NodeId>,
+    pub(super) nodes: Vec<NodeId>,
     /// Those whose replicas are lost or superseded.
     lost: Vec<NodeId>,
     /// Whether a move may have given other nodes a vote.

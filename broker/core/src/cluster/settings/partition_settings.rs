@@ -23,7 +23,7 @@ pub(crate) fn partition_settings(metadata: &Metadata, topic: &TopicView) -> Part
         retention_bytes: config.retention_bytes.filter(|_| deletes),
         segment_bytes: config.segment_bytes,
         segment_ms: Some(signed(config.segment_ms).min(lag_ms_max.unwrap_or(i64::MAX))),
-        compact: config.compact,
+        compact: config.compact && !topic_config::is_cleanup_paused(&topic.config),
         delete_retention_ms: signed(config.delete_retention_ms),
         min_compaction_lag_ms: signed(config.min_compaction_lag_ms),
         has_dead_letters: metadata.queues.receives_dead_letters(topic),

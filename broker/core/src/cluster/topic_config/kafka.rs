@@ -1,4 +1,5 @@
-//! Kafka-only topic settings, accepted so that a topic's configuration can be copied from Kafka.
+//! Kafka-only topic settings, accepted so that a topic's configuration can be copied from Kafka, and
+//! the settings that are reported only while they are set.
 //!
 //! Most only tune Kafka's internals, and are stored without effect. A value that asks for behavior
 //! that this broker does not have is rejected with a reason.
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 use highwater_wire::feature_level;
 use highwater_wire::typed::excerpt;
 
-use super::{INT_MAX, Kind, LONG_MAX, invalid, tiering, timestamps};
+use super::{CLEANUP_PAUSED, INT_MAX, Kind, LONG_MAX, invalid, tiering, timestamps};
 use crate::error::{BrokerError, feature_level_message};
 
 /// A Kafka-only setting.
@@ -35,6 +36,11 @@ const VALUE_BYTES_MAX: usize = (32 << 10) - 1;
 const NO_EFFECT: &str = "A Kafka setting that is stored for compatibility and has no effect.";
 
 pub(super) const KEYS: &[KafkaKey] = &[
+    without_default(
+        CLEANUP_PAUSED,
+        Kind::Boolean,
+        "Whether retention and compaction are paused, as after a recovery of the metadata.",
+    ),
     KafkaKey {
         rejected: Some(("0", "the level is 1 to 9, or -1 for the default")),
         ..key("compression.gzip.level", Kind::Number { min: -1, max: 9 }, "-1")
@@ -134,11 +140,16 @@ pub(super) fn find(name: &str) -> Option<&'static KafkaKey> {
 
 /// Rejects a setting that older nodes of a cluster at `level` would ignore.
 pub(super) fn check_level(set: &BTreeMap<String, String>, level: u32) -> Result<(), BrokerError> {
-    if level >= feature_level::ACCEPTS_DEAD_LETTERS || !set.contains_key(ACCEPTS_DEAD_LETTERS) {
-        return Ok(());
+    let needs = [
+        (ACCEPTS_DEAD_LETTERS, feature_level::ACCEPTS_DEAD_LETTERS),
+        (CLEANUP_PAUSED, feature_level::PAUSED_CLEANUP),
+    ];
+    match needs.into_iter().find(|(name, needed)| level < *needed && set.contains_key(*name)) {
+        Some((name, needed)) => {
+            Err(invalid(name, feature_level_message("this setting", needed, level)))
+        }
+        None => Ok(()),
     }
-    let why = feature_level_message("this setting", feature_level::ACCEPTS_DEAD_LETTERS, level);
-    Err(invalid(ACCEPTS_DEAD_LETTERS, why))
 }
 
 impl KafkaKey {

@@ -45,7 +45,8 @@ impl TieringConfig {
         Self {
             is_enabled: is_true(config, ENABLE),
             is_copy_disabled: is_true(config, COPY_DISABLE),
-            deletes_on_disable: is_true(config, DELETE_ON_DISABLE),
+            deletes_on_disable: is_true(config, DELETE_ON_DISABLE)
+                && !super::is_cleanup_paused(config),
             local_retention_ms: local(LOCAL_MS, topic.retention_ms),
             local_retention_bytes: local(LOCAL_BYTES, topic.retention_bytes),
         }

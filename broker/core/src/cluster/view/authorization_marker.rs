@@ -20,7 +20,7 @@ pub(crate) fn exists(disk: &dyn Disk, data_dir: &Path) -> Result<bool, StorageEr
 }
 
 /// Durably creates or removes the file. Safe to repeat.
-fn store(disk: &dyn Disk, data_dir: &Path, is_on: bool) -> io::Result<()> {
+pub(crate) fn store(disk: &dyn Disk, data_dir: &Path, is_on: bool) -> io::Result<()> {
     let path = data_dir.join(FILE_NAME);
     match (is_on, disk.try_exists(&path)?) {
         (true, false) => disk.create(&path, 0).map(drop)?,
@@ -37,7 +37,7 @@ impl Node {
         let mut is_marked = self.inner.confirmation.had_authorization;
         loop {
             // In this order, so that the view covers the confirmation.
-            let is_confirmed = self.is_metadata_confirmed();
+            let is_confirmed = self.is_metadata_confirmed() && !self.has_abandoned_metadata();
             let is_on = views.borrow_and_update().access.state() == AuthState::On;
             if is_on != is_marked && (is_on || is_confirmed) {
                 let inner = Arc::clone(&self.inner);

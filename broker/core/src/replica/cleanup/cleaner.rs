@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use highwater_storage::StoredEntry;
 use highwater_wire::batch::{BatchView, CompactRecord, Compacted, is_loss};
 
-use super::compactor::PassError;
 use super::key_map::KeyMap;
+use super::pass::PassError;
 use crate::replica::state::marker_entry::MarkerEntry;
 use crate::replica::state::visibility::transactional_producer;
 
@@ -15,6 +15,7 @@ pub(crate) fn offset_of(entry: &StoredEntry, record: CompactRecord<'_>) -> u64 {
 }
 
 /// The state of one pass, which gets all entries except aborted batches, in order.
+#[derive(Clone)]
 pub(crate) struct Cleaner<'a> {
     pub(crate) map: &'a KeyMap,
     /// Records below this offset are deleted, also within a batch.

@@ -6,12 +6,15 @@
 //!
 //! A pass collects the keys from `cleaned_to` onwards until the key map is full, then copies all
 //! records that those keys do not supersede. Batches that keep all their records are copied byte
-//! for byte.
+//! for byte, and large files that keep all their batches stay as they are.
 //!
 //! A pass stops at the stable offset and drops all aborted batches, so the compacted part holds only
 //! committed records. The same thread saves the index of aborted transactions of every replica.
 //!
 //! A pass also stops before the first message that a queue holds (`queue_holds.rs`).
+//!
+//! No pass replaces files while another replica is fetching them, or a transfer that takes longer
+//! than the interval between passes would never end.
 //!
 //! If the disk has no room for a whole copy, the pass installs its result one segment at a time.
 //!
@@ -25,22 +28,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use highwater_storage::{
-    CompactedWriter, LogStart, SegmentInfo, StagedCompaction, StorageError, StoredEntry,
-};
-use highwater_wire::batch::{BatchError, BatchHeader, BatchView, CompactRecord, Compression};
+use highwater_storage::{LogStart, SegmentInfo, StagedCompaction, StorageError, StoredEntry};
+use highwater_wire::batch::{BatchView, CompactRecord};
 use tokio::sync::oneshot;
 
 use super::cleaner::{Cleaner, offset_of};
 use super::compaction_policy::{CompactionTriggers, SettingsSource, receive};
+use super::copier::{Copier, STEP_BYTES, for_each_entry, log_replaced, throttle_if_compressed};
 use super::key_map::KeyMap;
+use super::pass::{PassError, PassStats};
 use super::queue_holds::held_from;
 use super::reclaim::Sweeper;
 use crate::env::Clock;
 use crate::findings::Kind;
 use crate::metrics::Metrics;
 use crate::replica::core::ReplicaView;
-use crate::replica::envelope::MalformedEntry;
 use crate::replica::files::full_disk::DiskMonitor;
 use crate::replica::handle::PartitionHandle;
 use crate::replica::options::PartitionSettings;
@@ -51,9 +53,6 @@ use crate::replica::state::marker_entry::is_marker;
 use crate::replica::state::visibility::Visibility;
 use crate::time::ClusterClock;
 
-/// Bytes per read.
-const STEP_BYTES: u64 = 1 << 20;
-
 /// Minimum working time between sleeps. Shorter sleeps would mostly be timer slack.
 const WORK_MIN: Duration = Duration::from_millis(2);
 
@@ -62,6 +61,8 @@ const FREE_BYTES_FLOOR: u64 = 2 << 20;
 /// How often, and how many times, a pass checks whether the files that it replaced are gone.
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const REMOVAL_POLLS_MAX: u32 = 50;
+/// How long after its last request a transfer keeps the files. The receiver then needs the log.
+const TRANSFER_HOLD: Duration = Duration::from_secs(30);
 /// The space that an entry takes in addition to its payload.
 const FRAME_HEADER_BYTES: u64 = 80;
 
@@ -145,23 +146,6 @@ fn save_aborted_index(replica: &PartitionHandle, stopping: &StopSignal) {
     }
 }
 
-/// Why a compaction pass failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PassError {
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    #[error("the batch at offset {base_offset} cannot be compacted: {source}")]
-    Batch { base_offset: u64, source: BatchError },
-    #[error(transparent)]
-    Marker(#[from] MalformedEntry),
-    #[error("the disk has no room for the retained events of one segment")]
-    NoRoom,
-    #[error("the replica or its settings changed during the pass")]
-    Outdated,
-    #[error("the node is stopping")]
-    Stopped,
-}
-
 /// Runs passes on the compactor's thread.
 pub(crate) struct Compactor<'a> {
     pub(crate) config: &'a CompactorConfig,
@@ -182,6 +166,7 @@ impl Compactor<'_> {
         let was_compacted = reader.compacted.end_offset() > 0;
         if !(settings.compact || was_compacted || triggers.erases)
             || replica.quarantined().is_some()
+            || self.is_being_fetched(replica)
         {
             return Ok(());
         }
@@ -218,6 +203,12 @@ impl Compactor<'_> {
             Err(PassError::Outdated) => Ok(()),
             outcome => outcome,
         }
+    }
+
+    fn is_being_fetched(&self, replica: &PartitionHandle) -> bool {
+        let fetched_at = *replica.shared.compacted_fetched_at.lock();
+        fetched_at.is_some_and(|at| self.config.clock.monotonic() < at + TRANSFER_HOLD)
+            && !self.config.disk.is_nearly_full()
     }
 
     /// Returns the offset at which a pass must stop, or `None` if that is unknown or its settings are
@@ -289,7 +280,10 @@ impl Compactor<'_> {
         // A pass can take minutes. New settings, a new queue or a seek may need what it dropped.
         let is_held = replica.replica_view().has_queues
             && self.confirmed_limit(replica, plan).is_none_or(|it| it < plan.last_offset());
-        if is_held || *replica.shared.settings.lock() != *plan.settings {
+        if is_held
+            || self.is_being_fetched(replica)
+            || *replica.shared.settings.lock() != *plan.settings
+        {
             return Err(PassError::Outdated);
         }
         let (done, installed) = oneshot::channel();
@@ -357,7 +351,7 @@ impl Compactor<'_> {
             let before = size(&entry);
             let kept = cleaner.clean(entry, &mut report.records_dropped)?;
             gain_bytes += before.saturating_sub(kept.as_ref().map_or(0, size));
-            Ok(())
+            Ok(true)
         })?;
         Ok(gain_bytes)
     }
@@ -395,16 +389,6 @@ impl Throttle<'_> {
         self.since = self.config.clock.monotonic();
         Ok(())
     }
-}
-
-/// Statistics of one pass.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PassStats {
-    pub(crate) bytes_read: u64,
-    pub(crate) bytes_written: u64,
-    pub(crate) records_dropped: u64,
-    /// See [`Cleaner::removed_tombstones_end`].
-    pub(crate) removed_tombstones_end: u64,
 }
 
 /// A pass that is due.
@@ -583,28 +567,21 @@ impl<'a> CompactionPlan<'a> {
             removed_tombstones_end: 0,
         };
         let mut from = self.view.local_start_offset;
-        let mut copy =
-            |offsets: Range<u64>, writer: &mut CompactedWriter, cleaner: &mut Cleaner<'_>| {
-                for_each_entry(reader, &self.view, offsets, throttle, |entry| {
-                    report.bytes_read += entry.payload.len() as u64;
-                    if let Some(entry) = cleaner.clean(entry, &mut report.records_dropped)? {
-                        report.bytes_written += entry.payload.len() as u64;
-                        writer.append(&entry)?;
-                    }
-                    Ok(())
-                })
-            };
+        // Small files are copied, so that they merge.
+        let mut large = reader.compacted.manifest().map(|it| it.segments).unwrap_or_default();
+        large.retain(|segment| segment.bytes >= settings.segment_bytes / 2);
+        let mut copier = Copier { reader, view: &self.view, large, throttle, report: &mut report };
         if let Some(install) = install_prefix {
             for (offset, log_start) in self.segment_ends(reader)? {
                 if from < offset && offset < end.next_offset {
-                    copy(from..offset, &mut writer, &mut cleaner)?;
+                    copier.copy(from..offset, &mut writer, &mut cleaner)?;
                     let prefix = writer.stage_prefix(offset, log_start, cleaner.next_horizon_ms)?;
                     install(prefix.ok_or(PassError::Outdated)?)?;
                     from = offset;
                 }
             }
         }
-        copy(from..end.next_offset, &mut writer, &mut cleaner)?;
+        copier.copy(from..end.next_offset, &mut writer, &mut cleaner)?;
         report.removed_tombstones_end = cleaner.removed_tombstones_end;
         let cleaned_to = cleaned_to.min(end.next_offset);
         Ok((writer.finish(end, cleaned_to, cleaner.next_horizon_ms)?, report))
@@ -621,29 +598,6 @@ impl<'a> CompactionPlan<'a> {
         }
         Ok(ends)
     }
-}
-
-/// Passes the entries in `offsets`, except aborted batches, to `process`.
-fn for_each_entry(
-    reader: &PartitionReader,
-    view: &ReplicaView,
-    mut offsets: Range<u64>,
-    throttle: &mut dyn FnMut() -> Result<(), PassError>,
-    mut process: impl FnMut(StoredEntry) -> Result<(), PassError>,
-) -> Result<(), PassError> {
-    while !offsets.is_empty() {
-        let stored = reader.read_for_compaction(offsets.clone(), STEP_BYTES, view)?;
-        if stored.next_offset == offsets.start {
-            return Err(log_replaced(reader));
-        }
-        for entry in stored.entries {
-            throttle_if_compressed(&entry, throttle)?;
-            process(entry)?;
-        }
-        offsets.start = stored.next_offset;
-        throttle()?;
-    }
-    Ok(())
 }
 
 /// Collects the keys in `offsets`, or until the map is full. Returns the offset reached.
@@ -684,17 +638,6 @@ fn build_key_map(
     Ok(to)
 }
 
-/// Throttles after every compressed batch, because one read of them can expand to gigabytes.
-fn throttle_if_compressed(
-    entry: &StoredEntry,
-    throttle: &mut dyn FnMut() -> Result<(), PassError>,
-) -> Result<(), PassError> {
-    match BatchHeader::read(&entry.payload).and_then(|header| header.compression()) {
-        Ok(Compression::None) => Ok(()),
-        _ => throttle(),
-    }
-}
-
 /// Returns where the log would start if everything up to and including `segment` were dropped.
 fn segment_end(
     reader: &PartitionReader,
@@ -706,11 +649,6 @@ fn segment_end(
         prev_term,
         next_offset: segment.end_offset,
     }))
-}
-
-/// Returns the error for a log that was replaced during the pass.
-fn log_replaced(reader: &PartitionReader) -> PassError {
-    StorageError::Compacted { first_index: reader.log.first_index() }.into()
 }
 
 fn visit(

@@ -11,7 +11,8 @@ use highwater_storage::{
 use highwater_wire::batch::{self, BatchBuilder, BatchView, Compression};
 
 use super::compaction_policy::CompactionTriggers;
-use super::compactor::{CompactionPlan, PassStats};
+use super::compactor::CompactionPlan;
+use super::pass::PassStats;
 use crate::replica::core::ReplicaView;
 use crate::replica::envelope;
 use crate::replica::files::checkpoint::ReplicaFiles;
@@ -373,4 +374,25 @@ fn little_new_data_is_compacted_at_its_deadline_or_with_a_lower_ratio() {
     partition.pass(1_200);
     assert_eq!(partition.offsets(), [1, 2, 3]);
     assert!(!partition.is_due(1 << 60));
+}
+
+#[test]
+fn large_files_that_lose_nothing_are_kept() {
+    let mut partition = Partition::new();
+    partition.settings.segment_bytes = 1_000;
+    partition.triggers.dirty_ratio_min = 0.0;
+    let value = "v".repeat(600);
+    let mut add_and_compact = |keys: &[&str]| {
+        for key in keys {
+            partition.append(Compression::None, 1, &[(key, Some(&value))]);
+        }
+        partition.log.roll().unwrap();
+        partition.pass(1);
+        let files =
+            partition.part.manifest().unwrap().segments.into_iter().map(|segment| segment.file);
+        (Vec::from_iter(files), partition.offsets())
+    };
+    assert_eq!(add_and_compact(&["a", "b", "c"]), (vec![1, 2, 3], vec![0, 1, 2]));
+    assert_eq!(add_and_compact(&["d"]), (vec![1, 2, 3, 4], vec![0, 1, 2, 3]));
+    assert_eq!(add_and_compact(&["b"]), (vec![1, 3, 4, 5], vec![0, 2, 3, 4]));
 }

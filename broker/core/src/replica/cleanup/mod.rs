@@ -5,11 +5,13 @@ pub(super) mod compaction_policy;
 pub(super) mod compactor;
 #[cfg(test)]
 mod compactor_tests;
+mod copier;
 pub(super) mod deletion;
 mod held;
 pub(super) mod key_map;
 #[cfg(test)]
 mod model_tests;
+pub(crate) mod pass;
 pub(super) mod queue_holds;
 pub(super) mod reclaim;
 pub(super) mod retention;

@@ -14,7 +14,8 @@ use highwater_wire::v1::Acks;
 use proptest::prelude::*;
 
 use super::compaction_policy::CompactionTriggers;
-use super::compactor::{CompactionPlan, PassError};
+use super::compactor::CompactionPlan;
+use super::pass::PassError;
 use super::retention::tests::config;
 use super::retention::{self, CheckTime, FutureSegments};
 use crate::replica::core::{Conditions, Core, Effects, NewCore, Proposal, ProposalBody};

@@ -14,7 +14,8 @@ use highwater_storage::SegmentInfo;
 use tokio::sync::oneshot;
 
 use super::compaction_policy::{CompactionTriggers, GainMin, receive};
-use super::compactor::{Compactor, PassError};
+use super::compactor::Compactor;
+use super::pass::PassError;
 use crate::replica::handle::PartitionHandle;
 use crate::replica::runtime::input::{Input, Queue};
 

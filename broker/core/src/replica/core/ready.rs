@@ -241,7 +241,7 @@ impl Core {
     }
 
     /// Reports outgoing snapshots as delivered, because raft pauses replication to a peer until its
-    /// snapshot is reported. Our snapshots are small and fit in one message. Reporting early only
+    /// snapshot is reported. Each snapshot is one Raft message. Reporting early only
     /// makes raft probe the peer next, which resends a lost snapshot.
     pub(super) fn report_snapshots(&mut self, effects: &Effects) {
         for outbound in &effects.messages {

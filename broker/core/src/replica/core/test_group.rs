@@ -31,9 +31,9 @@ pub(super) struct Member {
 
 /// The replicas of one group. Replica N is on node N. Messages arrive immediately unless a replica
 /// is cut off.
-pub(super) struct Group {
+pub(crate) struct Group {
     pub(super) members: BTreeMap<u64, Member>,
-    pub(super) cut: BTreeSet<u64>,
+    pub(crate) cut: BTreeSet<u64>,
     pub(super) responses: HashMap<u64, Result<CoreResponse, BrokerError>>,
     tokens: u64,
     /// The number of acknowledged batches.
@@ -68,7 +68,7 @@ impl Group {
     }
 
     /// Creates a group led by replica 1 that sleeps after `sleep_after_ticks` idle ticks.
-    pub(super) fn with_size(replicas: u64, sleep_after_ticks: u32) -> Self {
+    pub(crate) fn with_size(replicas: u64, sleep_after_ticks: u32) -> Self {
         let mut group = Self {
             members: BTreeMap::new(),
             cut: BTreeSet::new(),
@@ -130,7 +130,7 @@ impl Group {
     }
 
     /// Simulates a power loss and restart of one replica.
-    pub(super) fn crash(&mut self, replica: u64) {
+    pub(crate) fn crash(&mut self, replica: u64) {
         let member = self.members.remove(&replica).unwrap();
         let (disk, key) = (member.disk.clone(), member.core.journal_key());
         drop(member);
@@ -157,7 +157,7 @@ impl Group {
     }
 
     /// Loses all replicas but `survivor`, which becomes the sole member with the ID `replica`.
-    pub(super) fn recover(&mut self, survivor: u64, replica: u64) {
+    pub(crate) fn recover(&mut self, survivor: u64, replica: u64) {
         let disk = self.members[&survivor].disk.clone();
         self.members.clear();
         Core::make_sole_member(&config(&disk, replica, 0), 0, replica, replica).unwrap();
@@ -262,7 +262,7 @@ impl Group {
         packets
     }
 
-    pub(super) fn run(&mut self, mut until: impl FnMut(&Self) -> bool) {
+    pub(crate) fn run(&mut self, mut until: impl FnMut(&Self) -> bool) {
         for _ in 0..2_000 {
             if until(self) {
                 return;
@@ -280,7 +280,7 @@ impl Group {
         }
     }
 
-    pub(super) fn ticks(&mut self, count: usize) {
+    pub(crate) fn ticks(&mut self, count: usize) {
         (0..count).for_each(|_| self.tick());
     }
 
@@ -289,6 +289,17 @@ impl Group {
             format!("{id}: {:?} {:?}", member.core.view(), member.core.members())
         };
         self.members.iter().map(state).collect()
+    }
+
+    /// Returns the leader epoch and index of a replica's last entry, and its batches' sizes by offset.
+    pub(crate) fn log_of(&self, replica: u64) -> (u64, u64, Vec<usize>) {
+        let log = self.core(replica).partition_reader().log;
+        let entries = log.read_offsets(0, log.next_offset(), u64::MAX).unwrap();
+        let sizes = entries
+            .iter()
+            .filter(|entry| entry.meta.offset_span > 0)
+            .map(|entry| entry.payload.len());
+        (log.term(log.last_index()).unwrap(), log.last_index(), sizes.collect())
     }
 
     pub(super) fn core(&self, replica: u64) -> &Core {
@@ -310,7 +321,7 @@ impl Group {
     }
 
     /// Returns the leader among the connected replicas, once it has committed in its term.
-    pub(super) fn leader(&self) -> Option<u64> {
+    pub(crate) fn leader(&self) -> Option<u64> {
         let able = self.members.iter().filter(|(id, _)| !self.cut.contains(id));
         let mut leaders = able.filter(|(_, member)| member.core.view().is_established_leader);
         leaders.next().map(|(id, _)| *id)
@@ -335,7 +346,7 @@ impl Group {
         tokens
     }
 
-    pub(super) fn describe(&self, token: u64) -> String {
+    pub(crate) fn describe(&self, token: u64) -> String {
         match self.responses.get(&token) {
             None => "pending".to_owned(),
             Some(Ok(CoreResponse::Appended(it))) if it.duplicate => {
@@ -366,7 +377,7 @@ impl Group {
         self.publish_bytes(replica, acks, 3_000)
     }
 
-    pub(super) fn publish_bytes(&mut self, replica: u64, acks: Acks, bytes: usize) -> u64 {
+    pub(crate) fn publish_bytes(&mut self, replica: u64, acks: Acks, bytes: usize) -> u64 {
         let token = self.propose(replica, batch_proposal(acks, bytes));
         if matches!(self.responses.get(&token), Some(Ok(_))) {
             self.acknowledged += 1;

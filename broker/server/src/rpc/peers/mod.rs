@@ -16,6 +16,7 @@ mod node_methods;
 mod nodes;
 mod peer_calls;
 mod peer_streams;
+mod pieces;
 mod preflight;
 mod probe;
 mod queue;

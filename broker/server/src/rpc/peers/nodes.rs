@@ -138,28 +138,32 @@ impl NodeService {
         members.serve(node_methods::fetch_entries(), |this, request| async move {
             let node = this.node().clone();
             run_blocking(&this.service().tasks, "reading entries", move || {
-                node.fetch_entries(&request)
+                node.repairs().fetch_entries(&request)
             })
             .await
         });
         members.serve(node_methods::read_compacted(), |this, request| async move {
             let node = this.node().clone();
-            let read = move || node.read_compacted(&request);
+            let read = move || node.repairs().read_compacted(&request);
             run_blocking(&this.service().tasks, "reading compacted segments", read).await
         });
         members.serve(node_methods::get_partitions(), Self::get_partitions);
         members.serve(node_methods::get_copies(), |this, request| async move {
-            Ok(this.node().get_copies(request.group_id).await)
+            Ok(this.node().recovery().get_copies(request.group_id).await)
         });
         members.serve(node_methods::get_recovery_claim(), |this, request| async move {
-            let is_claimed = this.node().has_recovery_claim(request.group_id);
+            let is_claimed = this.node().recovery().has_claim(request.group_id);
             Ok(internal::GetRecoveryClaimResponse { is_claimed })
         });
         members.serve(node_methods::inspect_set_aside(), |this, request| async move {
             SetAsideCopies(this.node()).inspect(request).await
         });
         members.serve(node_methods::recover_group(), |this, request| async move {
-            this.node().recover_here(&request).await.map(|()| internal::RecoverGroupResponse {})
+            this.node()
+                .recovery()
+                .recover_here(&request)
+                .await
+                .map(|()| internal::RecoverGroupResponse {})
         });
         members.serve(node_methods::get_members(), |this, request| async move {
             Ok(this.node().led_group_members(&request).await)
@@ -338,7 +342,7 @@ impl NodeService {
             internal::GroupState { group_id, partition }
         });
         let groups = groups.collect();
-        let quarantined = self.node().quarantined_replicas().into_iter();
+        let quarantined = self.node().repairs().quarantined_replicas().into_iter();
         let quarantined = quarantined
             .filter(|(group, _)| wanted.contains(group))
             .map(|(group_id, replica)| internal::QuarantinedGroup {

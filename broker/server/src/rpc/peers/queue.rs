@@ -10,6 +10,7 @@ use highwater_wire::internal::PeerBatch;
 use tokio::sync::mpsc;
 
 use super::batches::batch_bytes;
+use super::pieces::{Pieces, WHOLE_BYTES_MAX};
 
 /// The limit on batches queued for one stream.
 const QUEUED_BATCHES_MAX: usize = 1_024;
@@ -26,6 +27,7 @@ pub(super) struct Queue {
 /// The receiving end.
 pub(super) struct QueuedBatches {
     batches: mpsc::Receiver<(u64, PeerBatch)>,
+    pieces: Pieces,
     bytes: Arc<AtomicU64>,
 }
 
@@ -33,13 +35,18 @@ impl Queue {
     /// Creates a queue that counts its contents in `bytes`.
     pub(super) fn new(bytes: Arc<AtomicU64>) -> (Self, QueuedBatches) {
         let (batches, receiver) = mpsc::channel(QUEUED_BATCHES_MAX);
-        let queued = QueuedBatches { batches: receiver, bytes: Arc::clone(&bytes) };
+        let queued = QueuedBatches {
+            batches: receiver,
+            pieces: Pieces::default(),
+            bytes: Arc::clone(&bytes),
+        };
         (Self { batches, bytes }, queued)
     }
 
     /// Queues the batch, or returns false if the queue is full or closed.
     pub(super) fn push(&self, batch: PeerBatch) -> bool {
-        let bytes = batch_bytes(&batch);
+        // Otherwise a snapshot above the limit could never be sent.
+        let bytes = batch_bytes(&batch).min(WHOLE_BYTES_MAX);
         // Concurrent pushes may each overshoot by one batch. That is acceptable for a memory bound.
         if self.bytes.load(Ordering::Relaxed) + bytes > QUEUED_BYTES_MAX {
             return false;
@@ -55,7 +62,7 @@ impl Queue {
 
 impl QueuedBatches {
     pub(super) fn is_empty(&self) -> bool {
-        self.batches.is_empty()
+        self.batches.is_empty() && self.pieces.is_empty()
     }
 }
 
@@ -63,10 +70,17 @@ impl Stream for QueuedBatches {
     type Item = PeerBatch;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<PeerBatch>> {
+        if let Some(piece) = self.pieces.next() {
+            return Poll::Ready(Some(piece));
+        }
         self.batches.poll_recv(context).map(|queued| {
             let (bytes, batch) = queued?;
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);
-            Some(batch)
+            if bytes < WHOLE_BYTES_MAX {
+                return Some(batch);
+            }
+            self.pieces = Pieces::of(&batch);
+            self.pieces.next()
         })
     }
 }

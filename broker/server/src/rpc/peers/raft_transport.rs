@@ -11,6 +11,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::link;
 use super::nodes::batch_results;
+use super::pieces::Joiner;
 use super::sender::{Sender, check_node};
 use crate::cluster::peer::PeerEvents;
 use crate::cluster::{NodeId, removed_message};
@@ -95,6 +96,7 @@ impl RaftTransport {
             events: Arc::clone(&self.events),
             closing: self.closing.clone(),
             own_hello: Some(own_hello),
+            joiner: Joiner::default(),
         };
         // Polling the response stream drives the receiver, so it is dropped with the connection and
         // no task leaks.
@@ -138,6 +140,7 @@ struct Receiver {
     events: Arc<dyn PeerEvents>,
     closing: watch::Receiver<bool>,
     own_hello: Option<internal::PeerHello>,
+    joiner: Joiner,
 }
 
 impl Receiver {
@@ -154,7 +157,7 @@ impl Receiver {
             };
             match message {
                 Ok(Some(internal::ExchangeRequest { message: Some(Message::Batch(batch)) })) => {
-                    self.events.deliver(self.from, batch);
+                    self.events.deliver(self.from, self.joiner.join(batch));
                 }
                 Ok(Some(_)) => {
                     return Some(Err(Status::invalid_argument(

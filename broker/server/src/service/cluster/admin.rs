@@ -55,7 +55,9 @@ impl ClusterService {
     ) -> Result<v1::RecoverResponse, BrokerError> {
         let v1::RecoverRequest { topic, partition, from_node_id } = request;
         self.authorize_recovery(principal, &topic).await?;
-        self.node.recover(&topic, partition, from_node_id).await
+        let choice = v1::UploadsChoice::Unspecified;
+        let response = self.node.recovery().run(&topic, partition, from_node_id, choice).await?;
+        response.replicas.ok_or(BrokerError::NotReady { why: response.rejection })
     }
 
     /// Does what [`Self::recover`] does, with a choice about uploaded events, which it describes.
@@ -70,9 +72,10 @@ impl ClusterService {
         let choice = v1::UploadsChoice::try_from(request.uploads).map_err(|error| {
             BrokerError::InvalidArgument { field: "uploads".to_owned(), why: error.to_string() }
         })?;
-        let mut response = self.node.recover_with(&topic, partition, from_node_id, choice).await?;
+        let mut response =
+            self.node.recovery().run(&topic, partition, from_node_id, choice).await?;
         if topic.is_empty() && from_node_id == 0 {
-            match self.node.unknown_uploads().await {
+            match self.node.recovery().unknown_uploads().await {
                 Ok(unknown) => response.unknown_uploads = unknown,
                 Err(why) => response.store_error = why,
             }

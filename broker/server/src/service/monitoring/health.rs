@@ -1,6 +1,7 @@
 //! Runs the survey of the nodes and partitions, and adds the notices of the other areas (ADR 132).
 
 use std::io;
+use std::num::NonZero;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -9,11 +10,13 @@ use tokio::net::TcpStream;
 
 use super::MonitoringService;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::topic_config::is_cleanup_paused;
 use crate::cluster::{
     Cutoff, Health, Minority, NodeId, Observations, PartitionNames, SharedView, Survey,
 };
 use crate::config::{is_loopback, split_address};
 use crate::error::BrokerError;
+use crate::findings::Count;
 use crate::findings::{Finding, Kind, Step};
 
 /// Problems are reported only if a second check after this delay also finds a problem. The second
@@ -190,6 +193,15 @@ impl MonitoringService {
             Kind::DeadLetterNotice,
             Vec::from_iter(self.queue_service.unowned_dead_letters(principal)),
         );
+        let paused = view.topics.values().filter(|topic| is_cleanup_paused(&topic.config));
+        let paused =
+            paused.filter(|topic| self.authorizer.may_see(principal, Resource::Topic(&topic.name)));
+        found.extend(NonZero::new(paused.count()).map(|count| {
+let topics = Count::new(count.get() as u64, false).of("topic");
+Kind::CleanupPaused.of_cluster(format!("retention and compaction are paused in {topics}"))
+.advise("check their settings, and then run 'broker-cli cluster recover --resume-cleanup'")
+.remedy([Step::Run("cluster recover --resume-cleanup")])
+}));
         found.extend(self.cluster.plaintext_finding());
         found.extend(self.node.rollback_notice().map(|cause| {
             Kind::UpgradeUnfinalized.of_cluster(cause).remedy([Step::Run("cluster finalize")])

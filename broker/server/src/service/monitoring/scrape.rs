@@ -158,7 +158,7 @@ impl MonitoringService {
             Some(figures)
         });
         let mut figures: Vec<ReplicaFigures> = figures.collect();
-        for (group, _) in self.node.quarantined_replicas() {
+        for (group, _) in self.node.repairs().quarantined_replicas() {
             let Some(PartitionLabels { topic, partition, .. }) = names.get(&group) else {
                 continue;
             };

@@ -163,7 +163,7 @@ impl PartitionService {
         let own = self.node.id();
         let mut states: HashMap<GroupId, GroupState> = HashMap::new();
         let wanted: HashSet<GroupId> = placements.iter().map(|placement| placement.group).collect();
-        for (group, replica) in self.node.quarantined_replicas() {
+        for (group, replica) in self.node.repairs().quarantined_replicas() {
             if wanted.contains(&group) {
                 states.entry(group).or_default().quarantined.push(replica);
             }
@@ -209,7 +209,7 @@ impl PartitionService {
                 self.partitions_on(*node, groups, DescribeFor::Health, RESPONSE_TIMEOUT).await?;
             Some(response.quarantined.into_iter().filter_map(|it| it.replica))
         });
-        let own = self.node.quarantined_replicas().into_iter();
+        let own = self.node.repairs().quarantined_replicas().into_iter();
         let own = own.filter(|(group, _)| *group == METADATA_GROUP).map(|(_, replica)| replica);
         own.chain(join_all(requests).await.into_iter().flatten().flatten()).collect()
     }

@@ -14,7 +14,7 @@ use highwater_wire::internal::{
 
 use super::TopicService;
 use crate::access::{Principal, Resource};
-use crate::cluster::topic_config::{TieringConfig, TopicConfig};
+use crate::cluster::topic_config::{self, TieringConfig, TopicConfig};
 use crate::cluster::{GroupId, fan_out};
 use crate::service::{NodeId, TopicView, run_blocking};
 
@@ -50,7 +50,9 @@ fn effect_of_change(
         lowered(|config| config.retention_bytes).or(new.retention_bytes.filter(|_| rolls_sooner));
     let mut deletion = Deletion::default();
     deletion.is_compacted = new.compact;
-    deletion.starts_compaction = new.compact && !old.compact;
+    let is_compacting = old.compact && !topic_config::is_cleanup_paused(current);
+    deletion.starts_compaction =
+        new.compact && !topic_config::is_cleanup_paused(planned) && !is_compacting;
     deletion.compacts_sooner = new.compact
         && (deletion.starts_compaction
             || new.delete_retention_ms < old.delete_retention_ms
@@ -187,7 +189,9 @@ mod tests {
 
     /// For each destructive key, a configuration and a value that deletes records under it. An
     /// empty value resets the key.
-    const DESTRUCTIVE: [(&str, &str, &str); 11] = [
+    const DESTRUCTIVE: [(&str, &str, &str); 13] = [
+        ("cleanup.paused", "cleanup.paused=true", ""),
+        ("cleanup.paused", "cleanup.paused=true cleanup.policy=compact", ""),
         ("cleanup.policy", "", "compact"),
         ("cleanup.policy", "cleanup.policy=compact", ""),
         ("delete.retention.ms", "cleanup.policy=compact", "1"),

@@ -15,6 +15,7 @@ use highwater_wire::epochs::may_span_recovery;
 use highwater_wire::internal::{CopyHistory, UploadsContinuation};
 use highwater_wire::v1::UploadsChoice;
 
+use crate::cluster::NodeId;
 use crate::cluster::recovery::salvage::SalvagePlan;
 use crate::replica::RemotePointer;
 
@@ -45,6 +46,12 @@ pub struct RecoveryPlan {
     pub obstacle: Option<String>,
     /// Set if the copy is damaged.
     pub salvage: Option<SalvagePlan>,
+    /// Why the copy may lack acknowledged data, if the warnings cannot say which.
+    pub caveat: Option<String>,
+    /// The nodes whose copies have more.
+    pub more_complete: Vec<NodeId>,
+    /// In a conflict, a node on the other side from which a recovery is possible.
+    pub alternative: Option<NodeId>,
 }
 
 /// How a copy relates to a history in the store.

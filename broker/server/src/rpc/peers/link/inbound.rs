@@ -18,6 +18,7 @@ use super::framed::Framed;
 use super::{CALLS_MAX, HELLO_BYTES_MAX, HELLO_TIMEOUT, HelloResponse, PREFACE, Request, Response};
 use crate::cluster::NodeId;
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
+use crate::rpc::peers::pieces::Joiner;
 use crate::rpc::peers::routes::Wire;
 
 /// How long a node that stops waits for its peer to close the link.
@@ -47,7 +48,13 @@ pub(in crate::rpc::peers) async fn serve(
         Ok(own) => framed.send(&HelloResponse { hello: Some(own), ..Default::default() }).await?,
         Err(rejection) => return framed.send(&HelloResponse { hello: None, rejection }).await,
     }
-    let mut link = Inbound { framed, listener, from: hello.node_id, calls: Vec::new() };
+    let mut link = Inbound {
+        framed,
+        listener,
+        from: hello.node_id,
+        joiner: Joiner::default(),
+        calls: Vec::new(),
+    };
     tokio::select! {
         biased;
         () = closing => {}
@@ -61,6 +68,7 @@ struct Inbound<'a> {
     framed: Framed,
     listener: &'a dyn Listener,
     from: NodeId,
+    joiner: Joiner,
     /// Few enough to poll them all. `FuturesUnordered` would wake another thread for each.
     calls: Vec<RunningCall<'a>>,
 }
@@ -94,7 +102,7 @@ impl Inbound<'_> {
                 self.framed.push(&Response { is_pong: true, ..Response::default() });
             }
             if let Some(batch) = batch {
-                self.listener.deliver(self.from, batch);
+                self.listener.deliver(self.from, self.joiner.join(batch));
             }
             if let Some(request) = publish {
                 if self.calls.len() == CALLS_MAX {

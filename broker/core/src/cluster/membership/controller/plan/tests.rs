@@ -169,6 +169,16 @@ fn stranded_replacement_is_redirected_only_while_it_is_due() {
 }
 
 #[test]
+fn stalled_replacement_chooses_another_node() {
+    let mut state = cluster("-----", &[&[1, 2, 3]]);
+    lose(&mut state, 3);
+    assert_eq!(repair(&mut state), [[1, 2, 4]]);
+    assert!(repair(&mut state).is_empty());
+    state.stalled_moves.insert(1, String::new());
+    assert_eq!(repair(&mut state), [[1, 2, 5]]);
+}
+
+#[test]
 fn replacement_is_not_combined_with_a_removal() {
     let mut state = cluster("------", &[&[1, 2, 3]]);
     remove(&mut state, 1);

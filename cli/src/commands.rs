@@ -323,7 +323,7 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
         }
         Cluster::Health { wait, .. } => health::health(session, wait).await,
         Cluster::Recover { resume_cleanup: true, dry_run, .. } => {
-            topic::resume_cleanup(session, dry_run).await
+            recover::resume::run(session, dry_run).await
         }
         Cluster::Recover {
             topic,

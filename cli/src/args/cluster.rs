@@ -197,7 +197,7 @@ pub(crate) enum Cluster {
         /// Recover the cluster's metadata instead of a partition.
         #[arg(long, conflicts_with_all = ["topic", "partition"])]
         metadata: bool,
-        /// Resume retention and compaction in all topics, which a recovery of the metadata has paused.
+        /// Unset cleanup.paused in all topics. A recovery of the metadata sets it.
         #[arg(long, conflicts_with_all = ["topic", "from"])]
         resume_cleanup: bool,
         /// ID of the node to recover from. Data that only the lost replicas had is discarded.

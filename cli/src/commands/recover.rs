@@ -3,6 +3,7 @@
 //! The prompt states which copy is used, and what may be lost.
 
 pub(super) mod all;
+pub(super) mod resume;
 
 use std::ops::Range;
 

@@ -132,29 +132,6 @@ async fn delete(session: &Session, name: &str, is_dry_run: bool) -> Result<(), F
     output::data(session.format(), &json!({"name": name, "deleted": true}))
 }
 
-/// Unsets `cleanup.paused` in every topic that has it, each time after confirming what that deletes.
-pub(super) async fn resume_cleanup(session: &Session, is_dry_run: bool) -> Result<(), Failure> {
-    let admin = session.connect().await?.admin();
-    let topics = session.with_timeout("listing topics", admin.list_topics_at_leader()).await?;
-    let unset = ["cleanup.paused".to_owned()];
-    let paused = topics.into_iter().filter(|topic| topic.config.contains_key(&unset[0]));
-    let names = Vec::from_iter(paused.map(|topic| topic.name));
-    for name in &names {
-        if is_dry_run {
-            preview_change(session, &admin, name, &[], &unset, 0).await?;
-            continue;
-        }
-        confirm_change(session, &admin, name, &[], &unset).await?;
-        let changed = admin.update_topic(name, Vec::<(String, String)>::new(), unset.clone());
-        session.with_timeout(&format!("changing '{name}'"), changed).await?;
-    }
-    if is_dry_run {
-        return Ok(());
-    }
-    notice(&format!("resumed retention and compaction in {}", output::count(names.len(), "topic")));
-    output::data(session.format(), &json!({"resumed": names}))
-}
-
 /// Validates a change and prints what it would delete, for `--dry-run`.
 async fn preview_change(
     session: &Session,

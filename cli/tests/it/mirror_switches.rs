@@ -85,6 +85,19 @@ fn jobs_that_waited_through_a_change_of_the_filter_survive_a_promotion() {
 }
 
 #[test]
+fn paused_cleanup_is_mirrored_and_resumes_with_its_source() {
+    let (source, target) = start();
+    run(&source, "topic alter shop.orders -c cleanup.paused=true");
+    run(&target, "mirror create old --topics shop.*");
+    wait_until_caught_up(&target);
+    let is_paused = |topic: &Value| topic["config"]["cleanup.paused"] == "true";
+    wait_for(&target, "topic describe shop.orders", is_paused);
+    assert_eq!(json_of(&target, "cluster recover --resume-cleanup"), json!({"resumed": []}));
+    run(&source, "cluster recover --resume-cleanup");
+    wait_for(&target, "topic describe shop.orders", |topic| !is_paused(topic));
+}
+
+#[test]
 fn promotion_waits_until_the_source_has_no_pending_schedule() {
     let (source, target) = start();
     let schedule = words("produce shop.orders --delay 100d --id reminder");

@@ -452,16 +452,13 @@ pub fn options() -> Vec<TopicOption> {
     options
 }
 
-/// Whether a key concerns replication, tiering or a recovery. Each cluster has its own values for
-/// these, so a mirror does not copy them.
+/// Whether a key concerns replication or tiering. Each cluster has its own values for these, so a
+/// mirror does not copy them.
 pub fn is_local(name: &str) -> bool {
     name.starts_with("remote.")
         || name.starts_with("local.retention.")
         || name.ends_with(".replication.throttled.replicas")
-        || matches!(
-            name,
-            CLEANUP_PAUSED | kafka::MIN_INSYNC_REPLICAS | "unclean.leader.election.enable"
-        )
+        || matches!(name, kafka::MIN_INSYNC_REPLICAS | "unclean.leader.election.enable")
 }
 
 /// Whether a change leaves all settings that a mirror copies as they are.

@@ -80,7 +80,9 @@ impl Metadata {
         if recover.pauses_cleanup {
             self.adopt_feature_level(feature_level::PAUSED_CLEANUP);
             let names = self.topics.values().map(|topic| topic.name.clone());
-            for name in Vec::from_iter(names.filter(|name| !is_internal(name))) {
+            // A mirrored topic has its source's settings.
+            let is_own = |name: &String| !is_internal(name) && !self.mirrors.is_read_only(name);
+            for name in Vec::from_iter(names.filter(is_own)) {
                 if let Some(config) = self.topics.config_mut(&name) {
                     config.insert(CLEANUP_PAUSED.to_owned(), "true".to_owned());
                 }

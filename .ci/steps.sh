@@ -36,7 +36,8 @@ full_tier=(
 lanes=(
     # The steps up to `packages` install tools that the fault runs share.
     '+build +release samples libraries objectstorage storeddata packages console http compatibility'
-    '+test +packages chaos combined'
+    # The combined workload needs two processors. Beside other steps, its nodes report `node_starved`.
+    '+test +packages chaos +kafka +compatibility combined'
     '+test +packages flights powerloss defaults kafka'
     # It takes less time than the build. In an idle lane it would starve, and then run alone.
     '+tools clippy'

@@ -89,8 +89,8 @@ BUGS = [
         "C4",
         "a move waits for a full disk",
         "placement/caution.rs",
-        "is_planned && self.node(*node).is_some_and(is_stranded)",
-        "is_planned && self.node(*node).is_some_and(|it| is_stranded(it) && !it.is_impaired)",
+        "has_stalled || self.node(*node).is_some_and(is_stranded)",
+        "has_stalled || self.node(*node).is_some_and(|it| is_stranded(it) && !it.is_impaired)",
     ),
     Bug(
         "C5",

@@ -346,6 +346,16 @@ impl Log {
         self.must_roll || (!self.active.is_empty() && end > self.active.bytes_max)
     }
 
+    /// Continues in another file if the active segment's is recycled, even if the segment is empty.
+    /// That erases the file's earlier contents.
+    pub fn leave_recycled_file(&mut self) -> Result<(), StorageError> {
+        if !self.active.segment.header.recycled {
+            return Ok(());
+        }
+        self.must_roll |= self.active.is_empty();
+        self.roll()
+    }
+
     /// Seals the active segment and starts a new one, unless it is empty. A failed roll changes
     /// nothing and can be retried.
     pub fn roll(&mut self) -> Result<(), StorageError> {
@@ -375,6 +385,7 @@ impl Log {
         };
         let old = std::mem::replace(&mut self.active, active);
         debug_assert!(!old.is_empty(), "an empty segment must not be sealed");
+        old.erase_stale_tail();
         self.sealed_unsynced.push_back((old.segment, old.file));
         self.must_roll = false;
         self.dir_version += 1;
@@ -460,6 +471,9 @@ impl Log {
         // The new segment's header will record the kept entries as durable, so sync them first.
         self.sync_before(from)?;
         let active = self.create_durable_segment(start, cut.is_none())?;
+        if from > self.active_first_index() {
+            self.active.erase_stale_tail();
+        }
         let removed = {
             let mut state = self.shared.state.write();
             let removed = state.cut_suffix(from, cut.as_ref().map(|(scan, _)| scan.info));

@@ -130,6 +130,20 @@ fn expired_segment_is_erased() {
 }
 
 #[test]
+fn expired_events_are_erased_from_a_recycled_file() {
+    let nodes = Nodes::start_with(1, |config| config.topics.retention_check_ms = 500);
+    nodes.run_ok("topic create people -p1 -csegment.bytes=1MiB -cretention.ms=1h");
+    nodes.store("produce people", &format!("{}SECRET\n", "x".repeat(1000)).repeat(5000));
+    nodes.cluster.advance(std::time::Duration::from_hours(2));
+    nodes.runtime.block_on(until("retention", || async {
+        nodes.copies().iter().all(|path| path.extension().is_none_or(|it| it != "log"))
+    }));
+    // These events roll into a recycled file, and overwrite only its start.
+    nodes.produce("produce people", &format!("{}\n", "y".repeat(1000)).repeat(1100));
+    nodes.until_erased();
+}
+
+#[test]
 fn cancelled_schedule_is_erased() {
     let nodes = Nodes::start_with(3, check_often);
     nodes.run_ok("topic create reminders");

@@ -13,6 +13,8 @@ use crate::disk::{Disk, DiskFile};
 
 /// The smallest unit that a disk writes atomically.
 const SECTOR_BYTES: u64 = 512;
+/// How much of a recycled file is checked and overwritten at once.
+const ERASE_BYTES: usize = 1 << 20;
 
 /// The segment that receives appends.
 #[derive(Debug)]
@@ -121,6 +123,23 @@ impl ActiveSegment {
             true => self.file.write_behind(self.position, &parts),
             false => self.file.write_at(self.position, &parts),
         }
+    }
+
+    /// Zeroes what a recycled file still has of an earlier segment. No append may follow, because the
+    /// journal could replay the zeros over it. Best effort: the log is intact either way, and the
+    /// file expires in its turn.
+    pub(super) fn erase_stale_tail(&self) {
+        if !self.segment.header.recycled || self.may_lack_space {
+            return;
+        }
+        let _ = (self.position..self.file.len()).step_by(ERASE_BYTES).try_for_each(|from| {
+            let rest = usize::try_from(self.file.len() - from).unwrap_or(usize::MAX);
+            let zeros = vec![0; rest.min(ERASE_BYTES)];
+            if self.file.read(from, zeros.len())? == zeros {
+                return Ok(());
+            }
+            self.file.write_at(from, &[&zeros])
+        });
     }
 
     pub(super) fn is_empty(&self) -> bool {

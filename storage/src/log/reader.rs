@@ -62,6 +62,11 @@ impl LogReader {
         self.shared.state.read().segments.back().map(|entry| entry.info)
     }
 
+    /// Whether the active segment's file still has entries of an earlier segment.
+    pub fn is_active_recycled(&self) -> bool {
+        self.shared.state.read().segments.back().is_some_and(|entry| entry.segment.header.recycled)
+    }
+
     /// Removes the files that the log keeps for future segments. Best effort: the next `open`
     /// removes leftovers.
     pub fn remove_spares(&self) {

@@ -56,6 +56,45 @@ fn stale_frames_in_a_recycled_segment_are_not_a_torn_tail() {
 }
 
 #[test]
+fn leaving_a_recycled_file_erases_its_stale_frames() {
+    type Leave = fn(&mut Log) -> Result<(), StorageError>;
+    let ways: [Leave; 3] =
+        [Log::roll, Log::leave_recycled_file, |log| log.truncate_suffix(log.last_index())];
+    for leave in ways {
+        let (sim, disk) = sim(1);
+        let mut log = recycled(&disk);
+        fill(&mut log, 1, 1);
+        sync(&mut log);
+        let (file, end) = (Arc::clone(&log.active.file), log.active.position);
+        let tail_len = usize::try_from(file.len() - end).unwrap();
+        let is_erased = || file.read(end, tail_len).unwrap().iter().all(|byte| *byte == 0);
+        assert!(!is_erased());
+        leave(&mut log).unwrap();
+        assert!(is_erased() && !log.reader().is_active_recycled());
+        sync(&mut log);
+        let entries = all(&log);
+        drop((log, file));
+        sim.crash();
+        assert_eq!(all(&open(&disk).0), entries);
+    }
+}
+
+#[test]
+fn empty_segment_leaves_its_recycled_file() {
+    let (_, disk) = sim(1);
+    let mut log = create(&disk);
+    fill_until_roll(&mut log);
+    sync(&mut log);
+    log.truncate_prefix(log.last_index()).unwrap();
+    log.roll().unwrap();
+    assert!(log.reader().is_active_recycled());
+    let (path, entries) = (log.active.segment.path.clone(), all(&log));
+    log.leave_recycled_file().unwrap();
+    assert!(!log.reader().is_active_recycled() && !files(&disk, "log").contains(&path));
+    assert_eq!(all(&open(&disk).0), entries);
+}
+
+#[test]
 fn append_never_completes_a_header_that_a_power_loss_tore() {
     const BOUNDARY: u64 = 512;
     // Up to these lengths, the headers of two entries with the same index are equal.

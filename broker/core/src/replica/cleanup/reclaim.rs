@@ -105,15 +105,17 @@ impl Sweep<'_, '_> {
         let log = &replica.shared.reader.log;
         let Some(active) = log.active_segment() else { return };
         let previous = previous.filter(|it| it.first_index == active.first_index);
-        if self.is_urgent || previous.is_some_and(|it| active.bytes < it.bytes + BUSY_BYTES_MIN) {
+        let is_quiet = previous.is_some_and(|it| active.bytes < it.bytes + BUSY_BYTES_MIN);
+        if self.is_urgent || is_quiet {
             log.remove_spares();
         }
         let start = replica.local_start_offset();
         let has_obsolete = start > active.base_offset || (start > 0 && start == active.end_offset);
         let is_deleted = active.base_offset < active.end_offset && active.end_offset <= start;
-        if (is_deleted || (has_obsolete && active.bytes >= GAIN_BYTES_MIN))
-            && (self.is_urgent || previous.is_some())
-        {
+        let frees_space = is_deleted || (has_obsolete && active.bytes >= GAIN_BYTES_MIN);
+        // No appends will overwrite the expired records in a quiet log's recycled file.
+        let keeps_expired = is_quiet && log.is_active_recycled();
+        if keeps_expired || (frees_space && (self.is_urgent || previous.is_some())) {
             self.seal(replica);
         }
     }

@@ -178,7 +178,9 @@ impl Core {
         if self.quarantined.is_some() || self.machine.is_some() {
             return;
         }
-        if let Err(error) = self.retry_with_reserve(|core| core.roll(effects)) {
+        let roll =
+            |core: &mut Self| core.roll(effects).and_then(|()| core.log.leave_recycled_file());
+        if let Err(error) = self.retry_with_reserve(roll) {
             effects.fail(
                 Kind::LogMaintenanceFailing,
                 self.group,

@@ -368,7 +368,6 @@ fn describe_loss(silent_nodes: &[u64], topics: &[&str]) -> String {
     for (_, loss) in INTERNAL_LOSSES.iter().filter(|(topic, _)| topics.contains(topic)) {
         text += &format!(". {loss}");
     }
-
     text
 }
 

@@ -40,7 +40,6 @@ use self::uploads::Uploads;
 use self::uploads::plan::RecoveryPlan;
 use super::node::Node;
 use super::out_of_service::OutOfService;
-
 use super::placement::desired_replicas;
 use super::proposals::commands::command;
 use super::settings::partition_settings::partition_settings;
@@ -171,7 +170,7 @@ impl Recovery<'_> {
         let replica_id = match &lost.partition {
             Some(_) if kept.is_some() => 0,
             Some(partition) => self.assign_new_replicas(partition, need, from).await?,
-            None => self.node.recovery().check_versions_for_recovery().map(|()| 0)?,
+            None => self.check_versions_for_recovery().map(|()| 0)?,
         };
         let epochs = copies.iter().map(|copy| copy.leader_epoch);
         let highest = epochs.fold(uploads.highest_epoch(), u64::max);
@@ -180,7 +179,6 @@ impl Recovery<'_> {
         let recorded = self.node.metadata().log_history.recovery_epoch(lost.group);
         let fenced = self.node.inner.fences.get(lost.group).leader_epoch;
         let leader_epoch = highest.max(known).max(recorded).max(fenced) + RECOVERY_STEP;
-
         debug_assert!(kept.is_none() || plan.salvage.is_none(), "a damaged copy cannot serve");
         if lost.partition.is_some() {
             let gaps = plan.salvage.as_ref().map(SalvagePlan::gaps).unwrap_or_default();
@@ -328,7 +326,7 @@ impl Recovery<'_> {
         let first_replica_id = match group {
             METADATA_GROUP => {
                 // Check again, because a coordinating node on an older version skips this check.
-                self.node.recovery().check_versions_for_recovery()?;
+                self.check_versions_for_recovery()?;
                 if request.keeps_authorization {
                     // On the disk, because a restart may have to finish the recovery.
                     let inner = std::sync::Arc::clone(&self.node.inner);
@@ -337,7 +335,7 @@ impl Recovery<'_> {
                     });
                     marked.await.map_err(|error| BrokerError::Internal(error.to_string()))?;
                 }
-                self.node.recovery().next_id_floor()
+                self.next_id_floor()
             }
             _ => request.replica_id,
         };
@@ -370,7 +368,7 @@ impl Recovery<'_> {
         drop(lock);
         outcome.map_err(|error| BrokerError::Internal(error.to_string()))?;
         if group == METADATA_GROUP {
-            self.node.recovery().finish_metadata_recovery().await?;
+            self.finish_metadata_recovery().await?;
         }
         leaders::confirm_recovery(self.node, fence, peers.into_values()).await
     }

@@ -60,7 +60,6 @@ pub(crate) use cleanup::compaction_policy::{
 };
 pub use cleanup::deletion::{Demands, RetentionSegment, deletable_to};
 pub use cleanup::retention::RetentionInputs;
-
 #[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use engine::{
     Engine, EngineConfig, NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError,

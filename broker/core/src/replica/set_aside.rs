@@ -17,6 +17,7 @@ use super::engine::Engine;
 use super::envelope::EntryKind;
 use super::files::checkpoint::ReplicaFiles;
 use super::files::directories::{SET_ASIDE, unless_corrupt};
+use super::files::set_aside::group_of_copy;
 use super::state::marker::Outcome;
 use super::state::marker_entry::MarkerEntry;
 
@@ -63,9 +64,7 @@ impl Engine {
         let is_plain =
             |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         let group = match directory.split_once('/').filter(|(_, name)| is_plain(name)) {
-            Some((SET_ASIDE, name)) => {
-                name.split_once('-').and_then(|(group, _)| group.parse().ok())
-            }
+            Some((SET_ASIDE, name)) => group_of_copy(name),
             Some(("groups", name)) => name.parse().ok().filter(|group| is_retired(*group)),
             _ => None,
         };

@@ -484,7 +484,6 @@ fn describe(recoveries: &[Recovery]) -> Option<String> {
     let planned = || recoveries.iter().filter(|it| it.is_planned());
     let topics: Vec<&str> = planned().map(|it| it.topic.as_str()).collect();
     let silent: BTreeSet<u64> = planned().flat_map(|it| &it.silent_nodes).copied().collect();
-
     let caveat = match planned().filter(|it| it.warning.is_some() && it.losses.is_empty()).count() {
         0 => String::new(),
         warnings => format!("; {warnings} may lack acknowledged events"),

@@ -8,7 +8,6 @@ use futures::future::join_all;
 use highwater_storage::{Source, StorageError};
 use highwater_wire::internal::{CopyHistory, GetCopiesRequest, GetCopiesResponse};
 use highwater_wire::v1;
-
 use prost::Message as _;
 use tokio::sync::watch;
 

@@ -9,8 +9,7 @@ use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{JoinClusterResponse, RecoverMetadata};
 
-use super::Recovery;
-use super::recovery_error;
+use super::{Recovery, recovery_error};
 use crate::cluster::peer::PeerState;
 use crate::cluster::proposals::commands::command;
 use crate::cluster::recovery::repair::RepairError;

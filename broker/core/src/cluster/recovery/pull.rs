@@ -99,7 +99,6 @@ impl Repairs<'_> {
             })?;
         let bytes_max = request.bytes_max.min(CHUNK_BYTES);
         let data = handle.read_compacted(request.file, request.from, bytes_max)?;
-
         let replaced_error =
             || not_ready(format!("file {} of group {group} was replaced", request.file));
         let data = data.ok_or_else(replaced_error)?;

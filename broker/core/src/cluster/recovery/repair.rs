@@ -17,8 +17,7 @@ use tokio::sync::Semaphore;
 
 pub(crate) use self::plan::RepairError;
 use self::plan::{Action, FetchFailure, PlanInput, plan};
-use super::Repairs;
-use super::sources;
+use super::{Repairs, sources};
 use crate::backoff::Backoff;
 use crate::cluster::node::Node;
 use crate::cluster::out_of_service::OutOfService;

@@ -158,7 +158,6 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
                 && matches!(node.fencing().has_abandoned_replica(&metadata, group), Ok(true)))
     };
     let failed = |error| storage_failure(node, &error);
-
     let mut response = InspectSetAsideResponse::default();
     match request {
         Some(Request::List(v1::ListSetAsideRequest { topic, .. })) => {

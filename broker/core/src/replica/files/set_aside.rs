@@ -31,15 +31,20 @@ fn size_of_tree(disk: &dyn Disk, path: &Path) -> Option<u64> {
     }
 }
 
+/// Returns the Raft group of the copy with this name in [`SET_ASIDE`].
+pub(crate) fn group_of_copy(name: &str) -> Option<u64> {
+    name.split_once('-')?.0.parse().ok()
+}
+
 impl Engine {
     /// Returns the copies' directories, relative to the data directory, and their Raft groups.
     pub(crate) fn set_aside_directories(&self) -> Result<Vec<(u64, String)>, StorageError> {
         let path = self.inner.config.dir.join(SET_ASIDE);
         let names = self.disk().list(&path);
         let names = names.map_err(|source| StorageError::Io { operation: "list", path, source })?;
-        let copies = names.iter().filter_map(|name| {
-            Some((name.split_once('-')?.0.parse().ok()?, format!("{SET_ASIDE}/{name}")))
-        });
+        let copies = names
+            .iter()
+            .filter_map(|name| Some((group_of_copy(name)?, format!("{SET_ASIDE}/{name}"))));
         Ok(copies.collect())
     }
 

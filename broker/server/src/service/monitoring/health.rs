@@ -1,7 +1,6 @@
 //! Runs the survey of the nodes and partitions, and adds the notices of the other areas (ADR 132).
 
 use std::io;
-use std::num::NonZero;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -16,8 +15,7 @@ use crate::cluster::{
 };
 use crate::config::{is_loopback, split_address};
 use crate::error::BrokerError;
-use crate::findings::Count;
-use crate::findings::{Finding, Kind, Step};
+use crate::findings::{Count, Finding, Kind, Step};
 
 /// Problems are reported only if a second check after this delay also finds a problem. The second
 /// check filters out replicas that are one heartbeat behind.
@@ -196,12 +194,14 @@ impl MonitoringService {
         let paused = view.topics.values().filter(|topic| is_cleanup_paused(&topic.config));
         let paused =
             paused.filter(|topic| self.authorizer.may_see(principal, Resource::Topic(&topic.name)));
-        found.extend(NonZero::new(paused.count()).map(|count| {
-let topics = Count::new(count.get() as u64, false).of("topic");
-Kind::CleanupPaused.of_cluster(format!("retention and compaction are paused in {topics}"))
-.advise("check their settings, and then run 'broker-cli cluster recover --resume-cleanup'")
-.remedy([Step::Run("cluster recover --resume-cleanup")])
-}));
+        let paused = Count::new(paused.count() as u64, false);
+        if !paused.is_zero() {
+            let cause = format!("retention and compaction are paused in {}", paused.of("topic"));
+            let advice =
+                "check their settings, and then run 'broker-cli cluster recover --resume-cleanup'";
+            let remedy = [Step::Run("cluster recover --resume-cleanup")];
+            found.push(Kind::CleanupPaused.of_cluster(cause).advise(advice).remedy(remedy));
+        }
         found.extend(self.cluster.plaintext_finding());
         found.extend(self.node.rollback_notice().map(|cause| {
             Kind::UpgradeUnfinalized.of_cluster(cause).remedy([Step::Run("cluster finalize")])

@@ -14,6 +14,9 @@ use crate::output::{human_duration_ms, parse_duration};
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub(crate) struct ScheduleEntry {
     pub(crate) topic: String,
+    /// Defaults to the entry's name, which is unique across topics.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     every: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -81,6 +84,7 @@ impl ScheduleEntry {
         });
         Some(Self {
             topic: schedule.topic().to_owned(),
+            id: None,
             every: rule.every_ms().map(human_duration_ms),
             cron: crate::cron::redeclarable(rule.clone()).cron_expression().map(str::to_owned),
             time_zone: rule.time_zone_name().map(str::to_owned),

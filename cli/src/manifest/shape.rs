@@ -72,6 +72,7 @@ const TOPIC: Shape =
     Fields(&[("partitions", COUNT), ("replication-factor", COUNT), ("config", Settings)]);
 const SCHEDULE: Shape = Fields(&[
     ("topic", NAME),
+    ("id", Text),
     ("every", DURATION),
     ("cron", Text),
     ("time-zone", Text),
@@ -519,7 +520,7 @@ mirrors: {old: {topics: [shop.*]}}
 topics: {config: , 7: {partitions: 1, replication-factor: 1, config: {retention.ms: }}, mode: {}}
 queues: {'group:7': {topic: 7, config: {filter: 'type=a'}}}
 schedules:
-  'a:b': {topic: t, every: , cron: x, time-zone: UTC, catch-up: 1m, partition: 0, key: k,
+  'a:b': {topic: t, id: i, every: , cron: x, time-zone: UTC, catch-up: 1m, partition: 0, key: k,
     value: {base64: AA==}, headers: {a: , 'b:c': [null]}}
 schema-registry: {compatibility: , mode: READWRITE, normalize: true}
 subjects:

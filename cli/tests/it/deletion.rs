@@ -15,6 +15,57 @@ fn orders(cluster: &Cluster, options: &[&str], lines: &str) {
     assert!(published.status.success(), "{}", stderr(&published));
 }
 
+/// Runs `topic delete orders` on a terminal, and answers each question with `reply`.
+#[cfg(target_os = "linux")]
+fn delete_on_a_terminal(cluster: &Cluster, mut reply: impl FnMut() -> &'static str) -> Vec<String> {
+    use std::io::{BufRead, BufReader, Write};
+    use std::process::{Command, Stdio};
+
+    let mut script = Command::new("script")
+        .args(["--quiet", "--command", r#""$CLI" topic delete orders"#, "/dev/null"])
+        .env("CLI", env!("CARGO_BIN_EXE_broker-cli"))
+        .env("HIGHWATER_SERVERS", &cluster.server)
+        .env("HIGHWATER_CLI_CONFIG", cluster.dir.path().join("cli.toml"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut questions = Vec::new();
+    for text in BufReader::new(script.stdout.take().unwrap()).split(b']') {
+        let text = String::from_utf8(text.unwrap()).unwrap();
+        if text.ends_with("[y/N") {
+            writeln!(script.stdin.as_ref().unwrap(), "{}", reply()).unwrap();
+            questions.push(text);
+        }
+    }
+    script.wait().unwrap();
+    questions
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn answer_does_not_cover_a_loss_that_has_doubled() {
+    let cluster = Cluster::start();
+    orders(&cluster, &[], &keyed_lines(2, "old"));
+    let publish = |count| cluster.produce(&["produce", "orders"], "new\n".repeat(count).as_bytes());
+    let mut replies = ["y", "n"].into_iter();
+    let questions = delete_on_a_terminal(&cluster, || {
+        assert!(publish(3).status.success());
+        replies.next().unwrap()
+    });
+    assert!(
+        questions[0].contains("events: 2") && questions[1].contains("events: 5"),
+        "{questions:?}"
+    );
+
+    let questions = delete_on_a_terminal(&cluster, || {
+        assert!(publish(1).status.success());
+        "y"
+    });
+    assert!(matches!(&questions[..], [only] if only.contains("events: 8")), "{questions:?}");
+    assert!(!cluster.run_ok(&["topic", "list"]).contains("orders"));
+}
+
 fn keyed_lines(count: usize, value: &str) -> String {
     (0..count).map(|number| format!("{number}:{value}\n")).collect()
 }

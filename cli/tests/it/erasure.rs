@@ -112,6 +112,34 @@ fn erased_topic_can_still_be_tiered() {
 }
 
 #[test]
+fn trim_erases_the_local_segment_of_a_tiered_topic() {
+    let store = MemoryStore::new();
+    let with_store = tiered::with_store(&store);
+    let nodes = Nodes::start_with(3, move |config| {
+        with_store(config);
+        check_often(config);
+    });
+    nodes.run_ok("topic create people -p1 -cremote.storage.enable=true");
+    nodes.store("produce people", "SECRET\nbob@example.org\n");
+    nodes.until_output("remote status -o json", r#""pending_start_offset": 2"#);
+    nodes.produce("produce people", "third\n");
+    nodes.run_ok("topic trim people --to 1");
+    nodes.until_erased();
+    nodes.produce("produce people", "fourth\n");
+    nodes.until_output("remote status -o json", r#""pending_start_offset": 4"#);
+
+    // The rewritten segment follows local retention like any other.
+    let is_local = || nodes.data_dirs.iter().any(|dir| !files_with(dir, "bob@").is_empty());
+    assert!(is_local());
+    nodes.run_ok("topic alter people -clocal.retention.ms=1h");
+    nodes.cluster.advance(std::time::Duration::from_hours(2));
+    nodes.runtime.block_on(until("local retention", || async { !is_local() }));
+    nodes.kill(&[0, 1, 2]);
+    nodes.restart(&[0, 1, 2], || ());
+    assert_eq!(nodes.run_ok("consume people"), "bob@example.org\nthird\nfourth\n");
+}
+
+#[test]
 fn tombstone_erases_the_values_of_its_key() {
     let nodes = Nodes::start_with(1, check_often);
     nodes.run_ok("topic create people -p1 -ccleanup.policy=compact -cmax.compaction.lag.ms=1s");

@@ -27,7 +27,7 @@ from .verification import (
 )
 
 # Retention and compaction delete their records at different times in the two clusters.
-UNEQUAL_TOPICS = ("clicks", "profiles")
+UNEQUAL_TOPICS = ("claims", "clicks", "profiles")
 # The queues whose workers reject events.
 LETTER_QUEUES = ("shipping", "packing", "tracking")
 CLI_EXIT_FAILED = 1

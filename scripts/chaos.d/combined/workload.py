@@ -11,6 +11,7 @@ from typing import Any
 
 from .archive import Archive, check_stored
 from .billing import Billing
+from .claims import Claims
 from .clicks import Clicks
 from .clients import Client, Cluster, Port, RequestFailed, request, to_finding
 from .exports import Exports
@@ -78,6 +79,7 @@ class Workload:
             Ticks(cluster, seed),
             Profiles(cluster, seed),
             Clicks(cluster, seed),
+            Claims(cluster, seed),
             Reports(cluster, seed),
             Exports(cluster, seed),
             Partner(cluster, seed),

@@ -68,6 +68,10 @@ impl ReturnedOffsets {
         self.ranges.insert(first, merged);
     }
 
+    pub fn ranges(&self) -> impl Iterator<Item = Range<i64>> {
+        self.ranges.iter().cloned()
+    }
+
     /// Returns the first offset from `offset` on that is not in the set.
     pub fn next_waiting(&self, offset: i64) -> i64 {
         let candidate = self.ranges.get(self.ranges.partition_point(|range| range.end <= offset));

@@ -1,6 +1,8 @@
 //! Compares the recurring schedules that files declare with those of the cluster. The broker
 //! compares their events, so that the caller needs no permission to read them.
 
+use std::collections::BTreeMap;
+
 use highwater_client::{Client, NewSchedule, Producer, Schedule, ScheduleFilter, reason};
 
 use super::dry_run::Checks;
@@ -8,6 +10,7 @@ use crate::commands::Session;
 use crate::commands::schedule::list_recurring;
 use crate::failure::Failure;
 use crate::manifest::{Manifest, matches_any};
+use crate::output::notice;
 use crate::plan::{Action, EventChange, Step};
 
 /// The errors that creating or changing the topic can resolve. The dry run checks whether it does.
@@ -28,19 +31,26 @@ pub(super) async fn plan(
         return Ok(steps);
     }
     let mut existing = list_recurring(session, &client.admin(), ScheduleFilter::default()).await?;
-    for (id, entry) in &manifest.schedules {
-        let what = format!("schedule {id}");
+    let mut declared = Vec::new();
+    let mut names = BTreeMap::new();
+    for (name, entry) in &manifest.schedules {
+        let key = (entry.id.as_ref().unwrap_or(name).clone(), entry.topic.clone());
+        if let Some(first) = names.insert(key.clone(), name) {
+            let message = format!("schedule '{first}' has the same topic and ID");
+            return Err(
+                Failure::usage(message).context(&manifest.context(&format!("schedule {name}")))
+            );
+        }
+        declared.push((name, entry, existing.remove(&key)));
+    }
+    let (pruned, undeclared): (Vec<_>, Vec<_>) =
+        existing.into_values().partition(|it| matches_any(prune, it.id()));
+    for (name, entry, current) in declared {
+        let (what, id) = (format!("schedule {name}"), entry.id.as_ref().unwrap_or(name));
         let (context, topic) = (manifest.context(&what), &entry.topic);
         let new = entry.to_schedule(id).map_err(|why| Failure::usage(why).context(&context))?;
-        let current = existing.remove(&(id.clone(), topic.clone()));
-        // Adding it to a second topic would publish both.
-        if let Some((_, other)) =
-            existing.keys().find(|(other, _)| current.is_none() && other == id)
-        {
-            let message = format!("its topic is '{other}', and cannot be changed to '{topic}'");
-            return Err(Failure::usage(message)
-                .context(&manifest.key_context(&what, "topic"))
-                .hint("cancel it with 'broker-cli schedule cancel' first"));
+        for other in undeclared.iter().filter(|other| current.is_none() && other.id() == id) {
+            check_namesake(manifest, &what, topic, other)?;
         }
         let producer = producer(session, client, topic);
         let planned = producer.plan_recurring(new.clone());
@@ -48,7 +58,7 @@ pub(super) async fn plan(
             Ok(Some(planned)) => planned.recurrence(),
             Ok(None) => {
                 if changes_topic(earlier, topic) {
-                    checks.schedules.push(Step::add_schedule(topic, new, None));
+                    checks.schedules.push(Step { what, ..Step::add_schedule(topic, new, None) });
                 }
                 continue;
             }
@@ -60,17 +70,35 @@ pub(super) async fn plan(
             }
             Err(failure) => return Err(failure),
         };
-        steps.push(match current {
+        let step = match current {
             None => Step::add_schedule(topic, new, planned),
             Some(current) => {
                 let event = compare_events(session, client, &current, &new).await?;
                 Step::alter_schedule(&current, new, planned, &event)
             }
-        });
+        };
+        steps.push(Step { what, ..step });
     }
-    let undeclared = existing.into_values().filter(|it| matches_any(prune, it.id()));
-    steps.extend(undeclared.map(Step::cancel_schedule));
+    steps.extend(pruned.into_iter().map(Step::cancel_schedule));
     Ok(steps)
+}
+
+/// Handles an undeclared schedule that has the ID of a new one. If the files manage its topic, the
+/// user has changed the entry's `topic`, and both would publish. Otherwise it is another team's.
+fn check_namesake(
+    manifest: &Manifest,
+    what: &str,
+    topic: &str,
+    other: &Schedule,
+) -> Result<(), Failure> {
+    let (id, other) = (other.id(), other.topic());
+    if !manifest.topics.contains_key(other) {
+        notice(&format!("note: topic '{other}' has a schedule '{id}' too, which keeps running"));
+        return Ok(());
+    }
+    Err(Failure::usage(format!("its topic is '{other}', and cannot be changed to '{topic}'"))
+        .context(&manifest.key_context(what, "topic"))
+        .hint("cancel it with 'broker-cli schedule cancel' first, or declare both"))
 }
 
 /// Finds out whether `new` has another event than `current`, whatever their rules are.

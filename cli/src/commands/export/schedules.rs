@@ -1,5 +1,7 @@
 //! Exports recurring schedules. Those that are due once are data, and belong in a backup.
 
+use std::collections::BTreeMap;
+
 use highwater_client::{Admin, ScheduleFilter};
 
 use crate::commands::Session;
@@ -18,17 +20,25 @@ pub(super) async fn add(
         return Ok(());
     }
     let readable = list_recurring(session, admin, ScheduleFilter::default().with_records()).await?;
-    for (key, schedule) in visible {
+    let mut topics_by_id = BTreeMap::<&str, usize>::new();
+    visible.values().for_each(|schedule| *topics_by_id.entry(schedule.id()).or_default() += 1);
+    for (key, schedule) in &visible {
         let id = schedule.id();
         let omit = |why: &str| notice(&format!("warning: schedule '{id}' is omitted: {why}"));
-        match (schedule.error(), readable.get(&key).and_then(ScheduleEntry::of)) {
+        match (schedule.error(), readable.get(key).and_then(ScheduleEntry::of)) {
             (Some(error), _) => omit(error),
             (None, None) => omit(&format!("reading it needs 'consume topic {}'", schedule.topic())),
-            (None, Some(_)) if manifest.schedules.contains_key(id) => omit(&format!(
-                "a file holds one schedule for each ID, and topic '{}' has a second",
-                schedule.topic()
-            )),
-            (None, Some(entry)) => _ = manifest.schedules.insert(id.to_owned(), entry),
+            (None, Some(entry)) if topics_by_id[id] == 1 => {
+                manifest.schedules.insert(id.to_owned(), entry);
+            }
+            (None, Some(mut entry)) => {
+                entry.id = Some(id.to_owned());
+                let mut name = format!("{}/{id}", entry.topic);
+                while topics_by_id.contains_key(&*name) || manifest.schedules.contains_key(&name) {
+                    name.push('+');
+                }
+                manifest.schedules.insert(name, entry);
+            }
         }
     }
     Ok(())

@@ -106,3 +106,28 @@ fn recurring_schedules_survive_a_backup_and_an_export() {
     let listed = cluster.run_ok(&["schedule", "list"]);
     assert_eq!(["small", "sweep", "report"].map(|id| listed.contains(id)), [true, true, false]);
 }
+
+#[test]
+fn topics_may_use_the_same_id_in_files() {
+    let cluster = start();
+    let file = format!("{}.yaml", backup_path(&cluster));
+    let apply = |cluster: &Cluster, text: &str| {
+        std::fs::write(&file, text).unwrap();
+        cluster.cli(&["apply", &file])
+    };
+    let team = |topic: &str| {
+        format!("topics: {{{topic}: {{}}}}\nschedules: {{nightly: {{topic: {topic}, every: 1d}}}}")
+    };
+    assert_exit(&apply(&cluster, &team("billing")), 0, "");
+    assert_exit(&apply(&cluster, &team("mail")), 0, "'billing' has a schedule 'nightly' too");
+    let moved = team("audit").replace("topics: {", "topics: {mail: {}, ");
+    assert_exit(&apply(&cluster, &moved), 2, "its topic is 'mail'");
+    let twice = "schedules: {a: {topic: mail, every: 1d}, b: {topic: mail, id: a, every: 2d}}";
+    assert_exit(&apply(&cluster, twice), 2, "the same topic and ID");
+
+    let exported = cluster.run_ok(&["export"]);
+    assert_eq!(exported.matches("id: nightly").count(), 2, "{exported}");
+    let copy = Cluster::start_with(|config| config.schedules.partitions = 1);
+    assert_exit(&apply(&copy, &exported), 0, "");
+    assert_eq!(copy.run_ok(&["export"]), exported);
+}

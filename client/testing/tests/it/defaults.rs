@@ -86,6 +86,37 @@ async fn dead_letters_are_kept_only_while_they_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn letter_of_a_group_waits_in_a_topic_that_a_queue_shares() {
+    const LETTERS: &str = "mail.dead-letter";
+    let (broker, client) = start().await;
+    broker.create_topic("orders", 1).await;
+    broker.create_topic(LETTERS, 1).await;
+    let shared = NewQueue::new("billing", "orders").setting("dead_letter_topic", LETTERS);
+    broker.create_queue_with(shared).await;
+    publish(&client, "orders", 1).await;
+    let mut messages = client.queue("billing").limit(1).subscribe().await.unwrap();
+    messages.next().await.unwrap().unwrap().reject("no card").await.unwrap();
+    broker.expect_queue_finished("billing").await;
+    let admin = client.admin();
+    assert_eq!(admin.dismiss(Letters::of_queue("billing")).await.unwrap().dismissed, 1);
+    let until_reported = async |expected: &[&str]| {
+        until("the findings", async || {
+            let findings = admin.attention().await.unwrap().findings;
+            findings.iter().filter(|it| it.name == LETTERS).map(|it| &it.kind).eq(expected)
+        })
+        .await;
+    };
+    until_reported(&[]).await;
+
+    publish(&client, LETTERS, 1).await;
+    pass_a_month(&broker, &client).await;
+    until_reported(&["group_dead_letters"]).await;
+    assert_eq!(admin.dismiss(Letters::of_group("mail")).await.unwrap().dismissed, 1);
+    until("the deletion", async || log_start(&client, LETTERS).await == 2).await;
+    until_reported(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn new_queue_of_a_compacted_topic_has_lost_nothing() {
     let (broker, client) = start().await;
     let topic = NewTopic::new("prices").partitions(1).config("cleanup.policy", "compact");

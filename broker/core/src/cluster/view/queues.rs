@@ -222,6 +222,14 @@ pub struct QueueCatalog {
     letter_writers: SharedMap<String, usize>,
 }
 
+impl TopicView {
+    /// Whether its name or its settings make it a dead-letter topic, which any group may write to.
+    pub fn has_group_letters(&self) -> bool {
+        is_dead_letter_topic(&self.name)
+            || self.config.get(ACCEPTS_DEAD_LETTERS).is_some_and(|value| value == "true")
+    }
+}
+
 impl QueueCatalog {
     pub fn get(&self, name: &str) -> Option<&Arc<QueueView>> {
         self.by_name.get(name)
@@ -247,11 +255,9 @@ impl QueueCatalog {
         self.by_topic.keys()
     }
 
-    /// Whether `topic` is a dead-letter topic: by its name, by its settings, or as a queue's choice.
+    /// Whether `topic` is a dead-letter topic, of groups or as a queue's choice.
     pub fn receives_dead_letters(&self, topic: &TopicView) -> bool {
-        is_dead_letter_topic(&topic.name)
-            || topic.config.get(ACCEPTS_DEAD_LETTERS).is_some_and(|value| value == "true")
-            || self.letter_writers.contains_key(&topic.name)
+        topic.has_group_letters() || self.letter_writers.contains_key(&topic.name)
     }
 
     /// Fails if the topic cannot have another queue.

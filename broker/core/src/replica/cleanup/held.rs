@@ -1,5 +1,6 @@
 //! Measures what unfinished messages and waiting dead letters keep from retention and compaction.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use super::deletion::{Demands, RetentionSegment, deletable_to};
@@ -22,24 +23,26 @@ impl PartitionHandle {
     /// retention, or has kept from compaction for a day.
     #[doc(hidden)]
     pub fn held_bytes(&self, from: u64, now_ms: i64) -> u64 {
-        self.overdue_bytes(from, now_ms, COMPACTION_DELAY_MS)
+        self.overdue(from, now_ms, COMPACTION_DELAY_MS).iter().map(|segment| segment.bytes).sum()
     }
 
-    /// Returns the first offset at which a dead letter may be waiting, if it is worth finding out
-    /// whether one still does. Letters wait in other partitions' state, so they stay held until
+    /// Returns the offsets that would be deleted or compacted if none of their dead letters were
+    /// waiting. Letters wait in other partitions' state, so they stay held until
     /// [`Self::release_letters`] is called.
     #[doc(hidden)]
-    pub fn overdue_letters(&self, now_ms: i64) -> Option<u64> {
+    pub fn overdue_letters(&self, now_ms: i64) -> Option<Range<u64>> {
         let settings = *self.shared.settings.lock();
         let from = self.shared.held_letters(&settings)?.max(self.log_start_offset());
         // The leader decides on retention, but every replica compacts by itself.
-        let decides = settings.compact || self.is_leader();
-        // Only the uploader knows the age of single objects.
-        let is_tiered = self.remote_pointer().is_some();
-        let is_due = decides
-            && from < self.high_watermark()
-            && (is_tiered || self.overdue_bytes(from, now_ms, 0) > 0);
-        is_due.then_some(from)
+        if !settings.compact && !self.is_leader() {
+            return None;
+        }
+        let end = match self.remote_pointer() {
+            // Only the uploader knows the age of single objects.
+            Some(_) => self.high_watermark(),
+            None => self.overdue(from, now_ms, 0).last()?.end_offset.min(self.high_watermark()),
+        };
+        (from < end).then_some(from..end)
     }
 
     /// Records that no dead letter below `offset` is waiting.
@@ -48,7 +51,7 @@ impl PartitionHandle {
         self.shared.waiting_letters_from.fetch_max(offset, Ordering::AcqRel);
     }
 
-    fn overdue_bytes(&self, from: u64, now_ms: i64, compaction_delay_ms: i64) -> u64 {
+    fn overdue(&self, from: u64, now_ms: i64, compaction_delay_ms: i64) -> Vec<RetentionSegment> {
         let (settings, reader) = (*self.shared.settings.lock(), &self.shared.reader);
         let segments = retained_segments(reader, self.remote_pointer(), self.log_start_offset());
         let is_older = |segment: &RetentionSegment, age_ms: i64| {
@@ -65,6 +68,6 @@ impl PartitionHandle {
         };
         let sealed = &segments[..segments.len().saturating_sub(1)];
         let held = sealed.iter().filter(|segment| segment.end_offset > from && is_overdue(segment));
-        held.map(|segment| segment.bytes).sum()
+        held.copied().collect()
     }
 }

@@ -129,9 +129,7 @@ impl Sweep<'_, '_> {
         trimmed_to: u64,
     ) -> Result<(), PassError> {
         let reader = &replica.shared.reader;
-        if trimmed_to <= replica.shared.erased_to.load(Ordering::Relaxed)
-            || replica.remote_pointer().is_some()
-        {
+        if trimmed_to <= replica.shared.erased_to.load(Ordering::Relaxed) {
             return Ok(());
         }
         let compacted =

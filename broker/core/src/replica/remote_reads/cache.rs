@@ -343,6 +343,9 @@ mod tests {
         it.view.send_modify(|view| view.log_start_offset = 3);
         it.cache.prune();
         assert_eq!(it.readable(), [1, 2, 3]);
+        it.view.send_modify(|view| view.trimmed_to = 3);
+        it.cache.prune();
+        assert_eq!(it.readable(), [2, 3]);
         it.view = watch::Sender::default();
         it.cache.prune();
         assert!(it.readable().is_empty() && it.files().is_empty());

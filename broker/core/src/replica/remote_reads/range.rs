@@ -63,10 +63,12 @@ impl ObjectRange {
         (self.bytes.end - self.bytes.start).max(WEIGHT_MIN)
     }
 
-    /// Whether its records were deleted, or its replica was closed.
+    /// Whether its records have all expired, a trim has deleted any, or its replica was closed.
     pub(super) fn is_obsolete(&self) -> bool {
+        let view = *self.replica.borrow();
         self.replica.has_changed().is_err()
-            || self.offsets.end <= self.replica.borrow().log_start_offset
+            || self.offsets.end <= view.log_start_offset
+            || self.offsets.start < view.trimmed_to
     }
 
     pub(super) fn verify(&self, bytes: &Bytes) -> Result<(), FormatError> {

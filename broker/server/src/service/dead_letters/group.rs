@@ -17,9 +17,10 @@ use highwater_wire::v1::{self, DeadLetterAction, position::At};
 use prost::Message as _;
 use ring::digest::{Context, SHA256};
 
-use super::{COORDINATOR, DeadLetterService, Outcome, Request, ReturnedLetters, STEP_TIME_MAX};
+use super::returned::COUNT_TIMEOUT;
+use super::writers::Writers;
+use super::{DeadLetterService, Outcome, PAGE_LETTERS, Request, ReturnedLetters, STEP_TIME_MAX};
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::forwarding::RetryMode;
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 use crate::groups::dead_letter_topic_of;
@@ -31,8 +32,6 @@ use crate::queues::{
 use crate::service::error::invalid;
 use crate::service::{CallError, Isolation, offset_range, wire_offset};
 
-/// The letters that are read at a time.
-const PAGE_LETTERS: u32 = 500;
 /// The errors that concern one letter, and do not end a redrive.
 const REJECTIONS: [&str; 5] =
     ["UNKNOWN_TOPIC", "UNKNOWN_PARTITION", "INVALID_BATCH", "INVALID_ARGUMENT", "TOO_LARGE"];
@@ -59,18 +58,21 @@ impl DeadLetterService {
         principal: &Principal,
         request: &Request,
     ) -> Result<Outcome, CallError> {
-        let topics = [request.topic.as_str()].into();
-        // Only a queue knows which of its letters are waiting.
-        if !self.queue_service.dead_letter_queues(principal, &topics).is_empty() {
-            return Ok(Outcome::default());
-        }
         let mut returned = self.returned_letters(principal, &request.topic).await?;
+        let topic = self.node.topic(&request.topic, returned.topic_id())?;
         let partitions = self.partitions.get_topic(principal, &request.topic).await?.partitions;
-        let counts = self.count_letters(principal, &returned, &partitions).await;
-        let waiting = counts.filter(|_| request.group.is_empty()).map(|it| it.waiting);
+        let count = self.count_waiting(principal, &topic, &partitions);
+        let waiting = match request.group.is_empty() {
+            true => tokio::time::timeout(COUNT_TIMEOUT, count).await.ok().flatten(),
+            false => None,
+        };
         let expire =
             |it: &v1::Partition| Some(returned.expire(it.partition, offset_range(it)?.start));
-        let expired = partitions.iter().filter_map(expire).sum();
+        // The deleted letters of a queue cannot be told from those of a group.
+        let expired = match self.queues_of(&topic.name).is_empty() {
+            true => partitions.iter().filter_map(expire).sum(),
+            false => 0,
+        };
         Ok(Outcome { waiting, expired, ..Default::default() })
     }
 
@@ -99,18 +101,8 @@ impl DeadLetterService {
             self.store_returned_letters(principal, &returned).await?;
             returned = self.fetch_returned(&topic).await?;
         }
-        let committed = match self.queue_service.queue(&request.group, 0).is_ok() {
-            true => {
-                self.node
-                    .retries(RetryMode::Read(COORDINATOR), None)
-                    .run(|| self.offsets.fetch_anywhere(&request.group))
-                    .await?
-                    .offsets
-            }
-            false => Vec::new(),
-        };
         let mut pass = Pass {
-            committed,
+            writers: self.writers(&topic.name).await?,
             readers: BTreeMap::new(),
             service: self,
             principal,
@@ -143,8 +135,7 @@ struct Pass<'a> {
     request: &'a Request,
     partition: u32,
     returned: ReturnedLetters,
-    /// The selected group's offsets, if a queue has its name and writes the same headers.
-    committed: Vec<v1::CommittedOffset>,
+    writers: Writers,
     /// The groups that read each original topic, unless the request allows a copy for all of them.
     readers: BTreeMap<String, Vec<String>>,
     ends_at: Duration,
@@ -269,18 +260,10 @@ impl Pass<'_> {
 
     /// Fails for a queue's letter, whose state only that queue has.
     fn check_not_of_queue(&self, letter: &v1::DeadLetter) -> Result<(), BrokerError> {
-        let (topic, group, origin) = (&self.request.topic, &letter.group, &letter.original_topic);
-        let has_passed = |it: &v1::CommittedOffset| {
-            it.topic == *origin
-                && letter
-                    .original
-                    .is_some_and(|at| at.partition == it.partition && at.offset < it.offset)
-        };
-        if self.committed.iter().any(has_passed)
-            || !self.service.queue_service.is_letter_of_queue(self.principal, topic, group, origin)
-        {
+        if !self.writers.wrote(letter) {
             return Ok(());
         }
+        let group = &letter.group;
         let why = format!("belongs to queue '{group}'; redrive that queue, or dismiss it there");
         Err(invalid("letter", why))
     }

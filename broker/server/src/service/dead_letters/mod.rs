@@ -9,6 +9,7 @@ mod release;
 mod returned;
 mod search;
 mod topic_locks;
+mod writers;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,8 +45,10 @@ use crate::error::BrokerError;
 use crate::net::InFlight;
 use crate::queues::letters_done;
 
-/// What errors call the recipient of a request for offsets.
-const COORDINATOR: &str = "the group coordinator";
+/// The groups whose offsets are fetched concurrently.
+const LOOKUP_CONCURRENCY: usize = 32;
+/// The letters that are read at a time.
+const PAGE_LETTERS: u32 = 500;
 /// The most letters in one step of a list, and the most ranges in a request.
 const LISTED_MAX: usize = 1_000;
 /// After this time, a step leaves the remaining letters to the next.
@@ -70,6 +73,7 @@ pub(crate) struct DeadLetterService {
     group_service: Arc<GroupService>,
     queue_service: Arc<QueueService>,
     redrives: Redrives,
+    scans: writers::Scans,
     statistics_cache: Invalidation,
 }
 
@@ -94,6 +98,7 @@ impl DeadLetterService {
             group_service: Arc::clone(group_service),
             queue_service: Arc::clone(queue_service),
             redrives: Redrives::default(),
+            scans: writers::Scans::default(),
             statistics_cache: shared.statistics_cache.clone(),
         })
     }

@@ -21,9 +21,11 @@ impl DeadLetterService {
     pub(crate) async fn release_closed_letters(self: Arc<Self>, interval: Duration) {
         loop {
             tokio::time::sleep(interval).await;
+            let view = self.node.shared_view();
+            self.scans.lock().retain(|raft_group, _| view.topics.locate(*raft_group).is_some());
             for (raft_group, replica) in Vec::from_iter(self.node.replicas()) {
-                let Some(from) = replica.overdue_letters(self.clock.wall_ms()) else { continue };
-                let offsets = wire_offset(from)..wire_offset(replica.high_watermark());
+                let Some(overdue) = replica.overdue_letters(self.clock.wall_ms()) else { continue };
+                let offsets = wire_offset(overdue.start)..wire_offset(overdue.end);
                 match self.first_waiting(raft_group, offsets).await {
                     Ok(first) => replica.release_letters(first.cast_unsigned()),
                     Err(error) => {
@@ -46,17 +48,13 @@ impl DeadLetterService {
         let Some((topic, partition, _)) = view.topics.locate(raft_group) else {
             return Ok(offsets.start);
         };
-        let writes_here = |queue: &&Arc<QueueView>| {
-            queue.settings.dead_letter_target() == Some(&topic.name)
-                && view.topic_of(queue).is_some()
-        };
-        let queues = Vec::from_iter(view.queues.values().filter(writes_here));
-        if queues.is_empty() {
-            let returned = self.fetch_returned(topic).await?;
-            return Ok(returned.next_waiting(partition, offsets.start).min(offsets.end));
-        }
+        let queues = self.queues_of(&topic.name);
         let (start_offset, mut end_offset) = (offsets.start, offsets.end);
-        for queue in queues {
+        if topic.has_group_letters() || queues.is_empty() {
+            let closed = self.closed_for_groups(topic, &[(partition, offsets)]).await?;
+            end_offset = end_offset.min(closed.next_waiting(partition, start_offset));
+        }
+        for queue in &queues {
             if start_offset < end_offset {
                 let range = v1::DeadLetterRange { partition, start_offset, end_offset };
                 end_offset = self.first_waiting_of(queue, topic, range).await?;

@@ -11,17 +11,17 @@ use std::time::Duration;
 use futures::stream::{self, StreamExt};
 use highwater_wire::v1;
 
-use super::{COORDINATOR, DeadLetterService};
+use super::{DeadLetterService, LOOKUP_CONCURRENCY};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::forwarding::RetryMode;
 use crate::error::BrokerError;
 use crate::groups::{RETURNED_BYTES_MAX, ReturnedOffsets, requeue_group_of};
 use crate::service::{CallError, Isolation, TopicView, offset_range};
 
-/// Topics whose state is fetched concurrently.
-const LOOKUP_CONCURRENCY: usize = 32;
-/// How long a count of waiting letters waits for coordinators.
-const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+/// What errors call the recipient of a request for offsets.
+const COORDINATOR: &str = "the group coordinator";
+/// How long a count of waiting letters may take.
+pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The number of letters in a topic.
 #[derive(Clone, Copy, Debug)]
@@ -121,7 +121,7 @@ impl DeadLetterService {
         Some(LetterCounts { all: all.iter().sum(), waiting: waiting.iter().sum() })
     }
 
-    /// Counts the waiting letters in groups' topics, by topic ID. A count is `None` if a leader or a
+    /// Counts the groups' waiting letters, by topic ID. A count is `None` if a leader or a
     /// coordinator did not respond.
     pub(in crate::service) async fn count_waiting_letters(
         &self,
@@ -136,21 +136,33 @@ impl DeadLetterService {
         let counts = stream::iter(topics.to_vec()).map(|topic| {
             let partitions = partitions.remove(&topic.name);
             async move {
-                let count = async {
-                    let partitions = partitions?;
-                    if partitions.iter().all(|it| offset_range(it).is_some_and(|it| it.is_empty()))
-                    {
-                        return Some(0);
-                    }
-                    let returned = self.fetch_returned(&topic).await.ok()?;
-                    Some(self.count_letters(principal, &returned, &partitions).await?.waiting)
-                };
+                let count = async { self.count_waiting(principal, &topic, &partitions?).await };
                 let time_left = give_up_at.saturating_sub(self.clock.monotonic());
                 let count = tokio::time::timeout(time_left, count).await.ok().flatten();
                 (topic.id.clone(), count)
             }
         });
         counts.buffer_unordered(LOOKUP_CONCURRENCY).boxed().collect().await
+    }
+
+    /// Counts the groups' waiting letters in all `partitions` of a topic.
+    pub(super) async fn count_waiting(
+        &self,
+        principal: &Principal,
+        topic: &TopicView,
+        partitions: &[v1::Partition],
+    ) -> Option<u64> {
+        let logs = partitions.iter().map(|it| Some((it.partition, offset_range(it)?)));
+        let logs = logs.collect::<Option<Vec<_>>>()?;
+        if logs.iter().all(|(_, log)| log.is_empty()) {
+            return Some(0);
+        }
+        let closed = self.closed_for_groups(topic, &logs).await.ok()?;
+        if logs.iter().all(|(partition, log)| closed.next_waiting(*partition, log.start) >= log.end)
+        {
+            return Some(0);
+        }
+        Some(self.count_letters(principal, &closed, partitions).await?.waiting)
     }
 
     /// Returns the letters of `topic` that were returned. Requires `see` on the topic.
@@ -187,18 +199,21 @@ impl DeadLetterService {
         self.offsets.commit_anywhere(request).await
     }
 
+    pub(super) async fn committed_offsets(
+        &self,
+        group: &str,
+    ) -> Result<Vec<v1::CommittedOffset>, CallError> {
+        let mut retries = self.node.retries(RetryMode::Read(COORDINATOR), None);
+        Ok(retries.run(|| self.offsets.fetch_anywhere(group)).await?.offsets)
+    }
+
     pub(super) async fn fetch_returned(
         &self,
         topic: &TopicView,
     ) -> Result<ReturnedLetters, CallError> {
-        let group = requeue_group_of(&topic.name);
-        let fetched = self
-            .node
-            .retries(RetryMode::Read(COORDINATOR), None)
-            .run(|| self.offsets.fetch_anywhere(&group))
-            .await?;
+        let offsets = self.committed_offsets(&requeue_group_of(&topic.name)).await?;
         // Offsets in an earlier topic of this name do not apply.
-        let committed = fetched.offsets.iter().filter(|it| it.topic_id == topic.id);
+        let committed = offsets.iter().filter(|it| it.topic_id == topic.id);
         let by_partition =
             committed.map(|it| (it.partition, ReturnedOffsets::decode(it.offset, &it.metadata)));
         Ok(ReturnedLetters {

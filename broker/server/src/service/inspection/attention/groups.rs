@@ -51,14 +51,11 @@ impl InspectionService {
         statistics: &Statistics,
     ) -> Vec<Finding> {
         let view = self.node.shared_view();
-        let targets = |has_topic: bool| -> HashSet<&str> {
-            let queues = view.queues.values().filter(|it| view.topic_of(it).is_some() == has_topic);
-            queues.filter_map(|it| it.settings.dead_letter_target()).collect()
-        };
-        let (of_queues, orphaned) = (targets(true), targets(false));
-        let mut topics = statistics.dead_letter_topics.clone();
-        topics.retain(|it| !of_queues.contains(it.name.as_str()));
-        let counts = self.dead_letters.count_waiting_letters(principal, &topics).await;
+        let orphaned = view.queues.values().filter(|queue| view.topic_of(queue).is_none());
+        let orphaned: HashSet<_> =
+            orphaned.filter_map(|it| it.settings.dead_letter_target()).collect();
+        let topics = &statistics.dead_letter_topics;
+        let counts = self.dead_letters.count_waiting_letters(principal, topics).await;
         let findings = topics.iter().filter_map(|topic| {
             let waiting = Count {
                 // Which letters a queue has returned or dismissed is stored in its topic.

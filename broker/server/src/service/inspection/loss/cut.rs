@@ -14,7 +14,7 @@ use crate::cluster::QueueId;
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{QueueView, TopicView};
 use crate::findings::{Count, Finding, Kind};
-use crate::groups::{dead_letter_topic_of, is_dead_letter_topic};
+use crate::groups::dead_letter_topic_of;
 use crate::service::Isolation;
 use crate::service::groups::everywhere::DESCRIBED_MAX;
 use crate::service::inspection::{InspectionService, in_time};
@@ -233,7 +233,7 @@ impl InspectionService {
         let counts = self.queue_service.count_waiting_letters(&queues).await;
         let mut waiting: Vec<_> =
             queues.iter().map(|it| Resource::Queue(&it.name)).zip(counts).collect();
-        if queues.is_empty() && is_dead_letter_topic(topic) {
+        if cut.topic.has_group_letters() {
             let topics = std::slice::from_ref(cut.topic);
             let counts = self.dead_letters.count_waiting_letters(principal, topics).await;
             waiting.push((Resource::Topic(topic), counts.into_values().next().flatten()));

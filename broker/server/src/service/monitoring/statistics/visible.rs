@@ -15,7 +15,7 @@ use super::{
 };
 use crate::access::{Access, Principal, Resource};
 use crate::cluster::{NodeId, TopicView};
-use crate::groups::{dead_letter_topic_of, is_dead_letter_topic};
+use crate::groups::dead_letter_topic_of;
 use crate::service::monitoring::MonitoringService;
 use crate::service::{Backlog, Progress, Rate, Total, is_internal};
 
@@ -237,7 +237,7 @@ impl MonitoringService {
         let sees_cluster = self.authorizer.may_see(principal, Resource::Cluster);
         let clients = snapshot.clients.iter();
         let clients = clients.filter(|it| sees_cluster || it.user == principal.name());
-        let dead_letters = topics.iter().filter(|it| is_dead_letter_topic(&it.topic.name));
+        let dead_letters = topics.iter().filter(|it| it.topic.has_group_letters());
         Statistics {
             totals,
             groups,

@@ -12,8 +12,9 @@ use crate::error::AdminError;
 use crate::operate::{Copies, Lost, ReplicaCopy};
 use crate::unary::{CallOptions, RetryMode};
 
-/// A node may need this long to read the store and to install the replica.
-const TIMEOUT_MIN: Duration = Duration::from_secs(90);
+/// The work grows with the data, so in effect it has no deadline. The call fails if the node stops
+/// responding to pings.
+const TIMEOUT_MIN: Duration = Duration::from_hours(24);
 
 /// What a recovery does if it cannot keep both the chosen replica's events and all uploaded ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -513,7 +513,7 @@ impl Node {
                     runs.set_replaced(boot_counter);
                     self.inner.membership.set_registered(true);
                     // Missing replicas may be created from now on.
-                    self.inner.replicas.reopened.notify_one();
+                    self.inner.replicas.revisit([METADATA_GROUP]);
                     // `drop_non_members` also wakes the view's watchers, which may now treat the
                     // view as authoritative.
                     let metadata = self.metadata();

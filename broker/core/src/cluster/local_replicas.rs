@@ -3,7 +3,7 @@
 //!
 //! `reconcile` decides which replicas belong here, and `repair` repairs them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -43,9 +43,9 @@ type CachedSurvey = Arc<Mutex<Option<Survey>>>;
 pub(super) struct LocalReplicas {
     /// Runs the replicas that are in service.
     pub(super) engine: Engine,
-    /// Notified when the reconciler must do a full pass: another task reopened a replica, or
-    /// missing ones may now be created.
-    pub(super) reopened: Notify,
+    /// The groups that the reconciler must visit although their metadata has not changed.
+    revisits: Mutex<BTreeSet<GroupId>>,
+    pub(super) has_revisits: Notify,
     /// The need for descriptors, including that of replicas that are about to be opened.
     pub(super) file_demand: watch::Sender<FileDemand>,
     clock: Arc<dyn Clock>,
@@ -73,7 +73,7 @@ pub(super) struct DirectoryLock<'a> {
 impl Drop for DirectoryLock<'_> {
     fn drop(&mut self) {
         if self.replicas.locked.lock().remove(&self.group) == Some(true) {
-            self.replicas.reopened.notify_one();
+            self.replicas.revisit([self.group]);
         }
     }
 }
@@ -82,7 +82,8 @@ impl LocalReplicas {
     pub(super) fn new(engine: Engine, clock: Arc<dyn Clock>) -> Self {
         Self {
             engine,
-            reopened: Notify::new(),
+            revisits: Mutex::default(),
+            has_revisits: Notify::new(),
             file_demand: watch::Sender::new(FileDemand::default()),
             clock,
             out_of_service: RankedLock::new(Rank::OutOfService, Mutex::default()),
@@ -92,6 +93,21 @@ impl LocalReplicas {
             clean_index: AtomicU64::new(0),
             configured_index: watch::Sender::new(0),
         }
+    }
+
+    /// Makes the reconciler visit `groups`. The metadata group stands for all.
+    pub(super) fn revisit(&self, groups: impl IntoIterator<Item = GroupId>) {
+        self.revisits.lock().extend(groups);
+        self.has_revisits.notify_one();
+    }
+
+    pub(super) fn take_revisits(&self) -> BTreeSet<GroupId> {
+        std::mem::take(&mut self.revisits.lock())
+    }
+
+    /// Returns the number of replicas, in service or not.
+    pub(super) fn count(&self) -> usize {
+        self.engine.count() + self.out_of_service.lock().len()
     }
 
     /// Whether a replica is known to be out of service.

@@ -4,6 +4,7 @@
 //! deletion of a topic or removal of a replica authorizes that.
 
 use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,28 +24,67 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum interval between attempts to delete data.
 const DELETION_BACKOFF_MAX: Duration = Duration::from_secs(30);
 
-/// The outcome of the previous pass, which lets the next one skip unchanged topics.
+/// The outcome of the previous pass. The next one visits only what has changed or was left
+/// unfinished, so that a change of one partition costs little however many others there are.
 #[derive(Default)]
 struct LastPass {
     metadata: Option<Arc<Metadata>>,
-    /// The engine's total count of replicas taken out of service, as of this pass. `None` if an
-    /// assigned replica was left out of service, or the check for a removed replica failed.
-    complete_at: Option<u64>,
+    /// The groups whose local replicas do not match the metadata yet.
+    unfinished: BTreeSet<GroupId>,
     /// Some data that should be deleted is still on disk.
     has_pending_deletions: bool,
-    /// The metadata's id floor when the replicas abandoned by a recovery were last all set aside.
-    set_aside_at: Option<u64>,
+    /// The metadata's id floor when the replicas on disk were last listed for `unchecked`.
+    listed_at: Option<u64>,
+    /// The groups whose replicas a recovery may have abandoned.
+    unchecked: BTreeSet<GroupId>,
+}
+
+/// The partitions of one topic that a pass visits.
+struct Visit {
+    topic: Arc<TopicView>,
+    numbers: BTreeSet<u32>,
+}
+
+impl Visit {
+    fn partitions(&self) -> impl Iterator<Item = (u32, &PartitionView)> {
+        self.numbers.iter().map(|number| (*number, &self.topic.partitions[*number as usize]))
+    }
+}
+
+fn partitions(visits: &[Visit]) -> impl Iterator<Item = &PartitionView> {
+    visits.iter().flat_map(Visit::partitions).map(|(_, partition)| partition)
 }
 
 impl LastPass {
-    /// Returns the topics to reconcile: only the changed ones, if the last pass was complete and no
-    /// replica has left service since.
-    fn topics_to_reconcile(&self, metadata: &Metadata, taken_out: u64) -> Vec<Arc<TopicView>> {
-        let was_complete = self.complete_at == Some(taken_out) && !self.has_pending_deletions;
-        match self.metadata.as_ref().filter(|_| was_complete) {
+    /// Returns the unfinished partitions, and those whose assignment or settings have changed.
+    fn take_visits(&mut self, metadata: &Metadata) -> Vec<Visit> {
+        let before = self.metadata.as_deref();
+        let changed = match before {
             Some(before) => metadata.topics.changed_since(&before.topics),
             None => metadata.topics.values().cloned().collect(),
+        };
+        let mut groups = std::mem::take(&mut self.unfinished);
+        for topic in changed {
+            let earlier = before.and_then(|before| {
+                let earlier = before.topics.get(&topic.name)?;
+                let is_same = earlier.config == topic.config
+                    && partition_settings(before, earlier) == partition_settings(metadata, &topic)
+                    && before.mirrors.is_read_only(&topic.name)
+                        == metadata.mirrors.is_read_only(&topic.name);
+                is_same.then_some(&earlier.partitions[..])
+            });
+            let earlier = earlier.unwrap_or_default();
+            let partitions = topic.partitions.iter().enumerate();
+            let changed = partitions.filter(|(at, partition)| earlier.get(*at) != Some(partition));
+            groups.extend(changed.map(|(_, partition)| partition.group));
         }
+        let mut visits = BTreeMap::new();
+        for (topic, number, _) in groups.iter().filter_map(|group| metadata.topics.locate(*group)) {
+            let Some(topic) = metadata.topics.get(&topic.name) else { continue };
+            let visit = || Visit { topic: Arc::clone(topic), numbers: BTreeSet::new() };
+            visits.entry(&topic.name).or_insert_with(visit).numbers.insert(number);
+        }
+        visits.into_values().collect()
     }
 
     /// Whether data of deleted topics may still be on disk.
@@ -74,9 +114,7 @@ impl Node {
                 () = tokio::time::sleep(deletion_backoff.peek()), if last.has_pending_deletions => {
                     deletion_backoff.next_delay();
                 }
-                // The replica may have been opened under stale metadata. An incremental pass would
-                // not notice, because it visits only changed topics.
-                () = self.inner.replicas.reopened.notified() => last = LastPass::default(),
+                () = self.inner.replicas.has_revisits.notified() => {}
                 () = self.inner.cancel.cancelled() => return,
             }
         }
@@ -84,22 +122,26 @@ impl Node {
 
     /// Runs one pass. Returns false if it must be retried even without a metadata change.
     async fn reconcile(&self, metadata: Arc<Metadata>, last: &mut LastPass) -> bool {
-        if last.set_aside_at != Some(metadata.id_floor)
-            && self.fencing().set_aside_abandoned(&metadata).await
-        {
-            last.set_aside_at = Some(metadata.id_floor);
+        let revisits = self.inner.replicas.take_revisits();
+        if revisits.contains(&METADATA_GROUP) {
+            *last = LastPass::default();
         }
-        let taken_out = self.engine().removal_count();
-        let topics = Arc::new(last.topics_to_reconcile(&metadata, taken_out));
+        last.unchecked.extend(&revisits);
+        last.unfinished.extend(revisits);
+        let all_set_aside = self.set_aside_abandoned(&metadata, last).await;
+        last.unfinished.extend(self.engine().take_removed());
+        let visits = Arc::new(last.take_visits(&metadata));
         let has_deletions = last.has_deletions(&metadata);
-        let before = last.metadata.replace(Arc::clone(&metadata));
-        let all_removed = self.remove_superseded_replicas(&topics).await;
-        let (node, to_open, now) = (self.clone(), Arc::clone(&topics), Arc::clone(&metadata));
-        let open = move || node.open_assigned_replicas(&to_open, &now, before.as_deref());
+        last.metadata = Some(Arc::clone(&metadata));
+        last.unfinished = self.remove_superseded_replicas(&visits).await;
+        let all_removed = last.unfinished.is_empty();
+        let (node, to_open, now) = (self.clone(), Arc::clone(&visits), Arc::clone(&metadata));
+        let open = move || node.open_assigned_replicas(&to_open, &now);
         // Opening files blocks.
         match self.inner.deps.tasks.run_blocking(open).await {
-            Ok(is_complete) => {
-                last.complete_at = is_complete.then_some(taken_out);
+            Ok(()) => {
+                let unopened = partitions(&visits).filter(|partition| !self.has_opened(partition));
+                last.unfinished.extend(unopened.map(|partition| partition.group));
                 self.inner.replicas.configured_index.send_replace(metadata.applied_index);
             }
             Err(_) => {
@@ -108,7 +150,7 @@ impl Node {
             }
         }
         last.has_pending_deletions = false;
-        let mut to_delete = self.removed_local_replicas(&metadata, &topics, last);
+        let mut to_delete = self.removed_local_replicas(&metadata, &visits, last);
         if has_deletions {
             let groups = self.local_groups_of_deleted_topics(&metadata, last);
             last.has_pending_deletions |= !self.spare_late_events(groups, &mut to_delete).await;
@@ -128,41 +170,49 @@ impl Node {
             if let Err(error) = removed {
                 tracing::warn!(group, %error, "cannot remove data; will retry");
                 last.has_pending_deletions = true;
+                last.unfinished.insert(group);
             }
             self.inner.replicas.clear_out_of_service(group);
-            // The removal raised the engine's count of replicas taken out of service. Expect that
-            // increase, so that it does not trigger a full pass.
-            last.complete_at = last.complete_at.map(|taken_out| taken_out + 1);
         }
         if !last.has_pending_deletions {
             self.inner.replicas.set_clean_index(metadata.applied_index);
         }
         // Replicas that are out of service need their descriptors when they return.
-        self.reserve_files_for(self.engine().count() + self.inner.replicas.out_of_service().len());
-        all_removed && last.set_aside_at == Some(metadata.id_floor)
+        self.reserve_files_for(self.inner.replicas.count());
+        all_removed && all_set_aside
     }
 
-    /// Puts this node's replicas of `topics` into service, and returns whether all of them are.
-    /// They are from `metadata`, and `before` is that of the previous pass. Blocks.
-    fn open_assigned_replicas(
-        &self,
-        topics: &[Arc<TopicView>],
-        metadata: &Metadata,
-        before: Option<&Metadata>,
-    ) -> bool {
+    /// Sets aside the replicas that a recovery has abandoned. Returns whether none is left.
+    async fn set_aside_abandoned(&self, metadata: &Metadata, last: &mut LastPass) -> bool {
+        if last.listed_at != Some(metadata.id_floor) {
+            let engine = self.engine().clone();
+            let Ok(on_disk) = self.run_blocking(move || engine.groups_on_disk()).await else {
+                return false;
+            };
+            last.unchecked.extend(on_disk);
+            last.listed_at = Some(metadata.id_floor);
+        }
+        last.unchecked.remove(&METADATA_GROUP);
+        for group in std::mem::take(&mut last.unchecked) {
+            if !self.fencing().set_aside_if_abandoned(metadata, group).await {
+                last.unchecked.insert(group);
+            }
+        }
+        last.unchecked.is_empty()
+    }
+
+    /// Puts this node's replicas of `visits`, which are from `metadata`, into service. Blocks.
+    fn open_assigned_replicas(&self, visits: &[Visit], metadata: &Metadata) {
         let (mut missing, mut locks) = (Vec::new(), Vec::new());
-        for topic in topics {
-            let earlier = before.and_then(|before| before.topics.get(&topic.name));
-            let is_same = earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, topic));
+        for visit in visits {
+            let topic = &visit.topic;
             let settings = LazyCell::new(|| partition_settings(metadata, topic));
-            for (number, partition) in (0u32..).zip(&topic.partitions) {
+            for (number, partition) in visit.partitions() {
                 if self.inner.cancel.is_cancelled() {
-                    return false;
+                    return;
                 }
-                // Skip the common case: in service and unchanged.
-                if (!is_same || self.engine().get(partition.group).is_none())
-                    && let Some((new, lock)) =
-                        self.open_assigned_replica(topic, number, partition, &settings)
+                if let Some((new, lock)) =
+                    self.open_assigned_replica(topic, number, partition, &settings)
                 {
                     missing.push((new, metadata.epoch_floors.initial_epoch(&topic.name)));
                     locks.push(lock);
@@ -172,23 +222,25 @@ impl Node {
         missing.retain(|(new, _)| may_create(self, new));
         self.create(missing);
         drop(locks);
-        topics.iter().for_each(|topic| self.configure_replicas(metadata, topic));
-        topics.iter().flat_map(|topic| &topic.partitions).all(|partition| {
-            let Some(assigned) = partition.assigned_to(self.id()) else { return true };
-            // A superseded replica does not count.
-            self.engine()
-                .get(partition.group)
-                .is_some_and(|replica| replica.replica_id() >= assigned)
-                || self.inner.fences.is_retired(partition.group, assigned)
-        })
+        for visit in visits {
+            let groups = visit.partitions().map(|(_, partition)| partition.group);
+            self.configure_replicas(metadata, &visit.topic, groups);
+        }
     }
 
-    /// Moves aside local replicas that newer ones supersede. Returns whether none is left.
-    async fn remove_superseded_replicas(&self, topics: &[Arc<TopicView>]) -> bool {
-        let mut all_removed = true;
+    /// Whether the replica that a partition assigns to this node, if any, is in service or retired.
+    fn has_opened(&self, partition: &PartitionView) -> bool {
+        let Some(assigned) = partition.assigned_to(self.id()) else { return true };
+        // A superseded replica does not count.
+        self.engine().get(partition.group).is_some_and(|replica| replica.replica_id() >= assigned)
+            || self.inner.fences.is_retired(partition.group, assigned)
+    }
+
+    /// Moves aside local replicas that newer ones supersede. Returns the groups of those that are left.
+    async fn remove_superseded_replicas(&self, visits: &[Visit]) -> BTreeSet<GroupId> {
+        let mut left = BTreeSet::new();
         // Only a partition that has been reassigned can have a superseded replica.
-        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        for partition in partitions.filter(|partition| partition.joined_from != 0) {
+        for partition in Vec::from_iter(partitions(visits).filter(|it| it.joined_from != 0)) {
             let group = partition.group;
             let Some(assigned) = partition.assigned_to(self.id()) else { continue };
             if partition.is_founding(assigned) {
@@ -197,11 +249,13 @@ impl Node {
             let engine = self.engine().clone();
             let is_superseded = self.run_blocking(move || engine.is_superseded(group, assigned));
             let Ok(is_superseded) = is_superseded.await else {
-                all_removed = false;
+                left.insert(group);
                 continue;
             };
             if is_superseded {
-                all_removed &= self.remove_superseded_replica(partition).await;
+                if !self.remove_superseded_replica(partition).await {
+                    left.insert(group);
+                }
             } else if self.engine().get(group).is_none()
                 && !self.engine().has_been_in_service(assigned)
                 && self.engine().lacks_directory(group)
@@ -211,7 +265,7 @@ impl Node {
                 self.inner.replicas.clear_out_of_service(group);
             }
         }
-        all_removed
+        left
     }
 
     async fn remove_superseded_replica(&self, partition: &PartitionView) -> bool {
@@ -337,7 +391,8 @@ impl Node {
         let opened = self.open_or_create(group);
         // Failed attempts can be frequent, and change nothing that needs reconciling.
         if opened.is_ok() {
-            self.inner.replicas.reopened.notify_one();
+            // It may have been opened under stale metadata.
+            self.inner.replicas.revisit([group]);
         }
         opened
     }
@@ -405,15 +460,14 @@ impl Node {
             .collect()
     }
 
-    /// Returns the groups of `topics` whose local replica was removed by a committed change.
+    /// Returns the groups of `visits` whose local replica was removed by a committed change.
     fn removed_local_replicas(
         &self,
         metadata: &Metadata,
-        topics: &[Arc<TopicView>],
+        visits: &[Visit],
         last: &mut LastPass,
     ) -> Vec<GroupId> {
-        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        let with_removals = partitions.filter(|partition| !partition.removed.is_empty());
+        let with_removals = partitions(visits).filter(|partition| !partition.removed.is_empty());
         let is_removed = |partition: &PartitionView| {
             let here = self.engine().replica_of(partition.group)?;
             // Keep fenced replicas: they may hold acknowledged events that the recovery discarded.
@@ -428,8 +482,7 @@ impl Node {
                 Ok(true) => removed.push(partition.group),
                 Ok(false) => {}
                 Err(error) => {
-                    // Make the next pass check again, although the topic has not changed.
-                    last.complete_at = None;
+                    last.unfinished.insert(partition.group);
                     last.has_pending_deletions |= !error.is_corrupt();
                 }
             }
@@ -466,33 +519,32 @@ fn may_delete(
 mod tests {
     use super::*;
 
-    fn topic(name: &str, group: GroupId) -> TopicView {
-        let partitions = vec![PartitionView { group, ..PartitionView::default() }];
+    fn topic(name: &str, groups: &[GroupId]) -> TopicView {
+        let partition = |group: &GroupId| PartitionView { group: *group, ..Default::default() };
+        let partitions = groups.iter().map(partition).collect();
         TopicView { name: name.into(), id: name.into(), partitions, config: [].into() }
     }
 
     #[test]
-    fn unchanged_topics_are_skipped_only_after_a_complete_pass() {
-        let topics = [topic("altered", 1), topic("same", 2)].into_iter().collect();
-        let before = Arc::new(Metadata { topics, ..Metadata::default() });
-        let mut now = Metadata::clone(&before);
+    fn pass_visits_only_changed_and_unfinished_partitions() {
+        let mut moved = topic("moved", &[3, 4]);
+        let topics = [topic("altered", &[1, 2]), moved.clone(), topic("same", &[5, 6])];
+        let before = Metadata { topics: topics.into_iter().collect(), ..Metadata::default() };
+        let mut now = before.clone();
         now.topics.config_mut("altered").unwrap().insert("retention.ms".into(), "1".into());
-        now.topics.insert(topic("new", 3));
-        let visited = |complete_at, has_pending_deletions| {
-            let last = LastPass {
-                metadata: Some(Arc::clone(&before)),
-                complete_at,
-                has_pending_deletions,
-                set_aside_at: None,
-            };
-            let topics = last.topics_to_reconcile(&now, 5);
-            topics.iter().map(|topic| topic.name.clone()).collect::<Vec<_>>()
+        moved.partitions[1].target = vec![(9, 1)];
+        now.topics.remove("moved");
+        now.topics.insert(moved);
+        now.topics.insert(topic("new", &[7]));
+        let visited = |mut last: LastPass| {
+            Vec::from_iter(partitions(&last.take_visits(&now)).map(|partition| partition.group))
         };
-        assert_eq!(visited(Some(5), false), ["altered", "new"]);
-        let all = ["altered", "new", "same"];
-        assert_eq!(visited(None, false), all, "a replica was missing");
-        assert_eq!(visited(Some(4), false), all, "a replica has since left service");
-        assert_eq!(visited(Some(5), true), all, "a replica could not be removed");
+        assert_eq!(visited(LastPass::default()), [1, 2, 3, 4, 7, 5, 6]);
+        let (metadata, unfinished) = (Some(Arc::new(before)), [6, 99].into());
+        assert_eq!(
+            visited(LastPass { metadata, unfinished, ..LastPass::default() }),
+            [1, 2, 4, 7, 6]
+        );
     }
 
     #[test]

@@ -132,7 +132,10 @@ impl Recovery<'_> {
         let plans = match planner::decide(&facts) {
             Decision::Plans(plans) => plans,
             Decision::Wait(nodes) => {
-                let why = format!("node {} is still reading its copy", format_list(&nodes));
+                let why = format!(
+                    "node {} is still reading its copy, or waiting for the metadata",
+                    format_list(&nodes)
+                );
                 return wait_for(nodes, why);
             }
         };

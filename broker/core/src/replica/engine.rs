@@ -5,6 +5,7 @@
 
 pub(super) mod workers;
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -121,8 +122,8 @@ pub(super) struct Inner {
     workers: Vec<WorkerThread>,
     pub(super) journal: Arc<SharedJournal>,
     replicas: ShardedMap<PartitionHandle>,
-    /// How many times a replica was taken out of service.
-    removal_count: AtomicU64,
+    /// The groups that have left service since [`Engine::take_removed`].
+    removed: Mutex<BTreeSet<u64>>,
     heartbeats: Arc<PeerHeartbeats>,
     cluster_clock: Arc<ClusterClock>,
     disk_monitor: Arc<DiskMonitor>,
@@ -201,7 +202,7 @@ impl Engine {
             workers,
             journal,
             replicas: ShardedMap::new(Rank::Replicas),
-            removal_count: AtomicU64::new(0),
+            removed: Mutex::default(),
             heartbeats,
             cluster_clock,
             logger: super::logging::logger(),
@@ -530,15 +531,14 @@ impl Engine {
     pub(crate) async fn take_out_of_service(&self, group: u64) {
         let (done, removed) = oneshot::channel();
         self.inner.replicas.shard(group).write().remove(&group);
-        self.inner.removal_count.fetch_add(1, Ordering::Relaxed);
+        self.inner.removed.lock().insert(group);
         self.worker(group).inbox.push(Input::Remove { group, done });
         let _ = removed.await;
     }
 
-    /// Returns how many times a replica was taken out of service. While this is unchanged, all
-    /// replicas that were in service still are.
-    pub(crate) fn removal_count(&self) -> u64 {
-        self.inner.removal_count.load(Ordering::Relaxed)
+    /// Returns the groups whose replicas were taken out of service since the last call.
+    pub(crate) fn take_removed(&self) -> BTreeSet<u64> {
+        std::mem::take(&mut self.inner.removed.lock())
     }
 
     /// Scans the log of an out-of-service replica for corruption. Blocks while it reads the log.

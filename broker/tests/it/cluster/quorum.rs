@@ -118,4 +118,10 @@ async fn stopped_node_is_fenced_only_while_there_is_a_majority() {
         until("the list to change", || async { listed_brokers(nodes.broker(0)).await == expected })
             .await;
     }
+    let (survivor, choice) = (nodes.broker(0), highwater_wire::v1::UploadsChoice::default());
+    until("the recovery", || async {
+        survivor.node().recovery().run("", 0, 1, choice).await.is_ok()
+    })
+    .await;
+    until("the lost nodes to be fenced", || async { listed_brokers(survivor).await.1 == 1 }).await;
 }

@@ -15,7 +15,7 @@ use super::leadership::{InSyncSet, InSyncSets};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
 use crate::cluster::view::PartitionView;
-use crate::cluster::{GroupId, NodeId};
+use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
 use crate::replica::Follower;
 
 /// The Raft groups whose replicas are out of service, by node.
@@ -109,12 +109,17 @@ impl Node {
         self.is_alive(node) && !self.inner.peers.is_disconnected(node)
     }
 
-    /// Whether a majority of all nodes, including this one, has been connected for `time`.
+    /// Whether a majority of the metadata's voters has been connected for `time`. After a recovery,
+    /// those can be a minority of the nodes.
     #[doc(hidden)]
     pub fn has_reached_majority_for(&self, time: Duration) -> bool {
-        let (now, nodes) = (self.inner.deps.clock.monotonic(), self.shared_view().nodes.len());
+        let Some(members) = self.replica(METADATA_GROUP).map(|it| it.members()) else {
+            return false;
+        };
+        let now = self.inner.deps.clock.monotonic();
         let since = &self.inner.announcements.announcer.lock().connected_since;
-        since.values().filter(|since| **since + time <= now).count() > nodes / 2
+        let voters = members.voters.iter().filter_map(|voter| since.get(members.nodes.get(voter)?));
+        voters.filter(|since| **since + time <= now).count() > members.voters.len() / 2
     }
 
     fn connected_nodes(&self) -> BTreeSet<NodeId> {

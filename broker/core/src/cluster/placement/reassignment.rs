@@ -88,14 +88,21 @@ impl Node {
             slots.awaited.acquire().await
         };
         let is_background = self.metadata().balance.cause(group).is_background;
-        let _slot = tokio::select! {
+        let slot = tokio::select! {
             slot = slots.background.acquire(), if is_background => slot,
             slot = becomes_awaited => slot,
         };
+        let mut slot = slot.ok();
         let (clock, watches) = (&self.inner.deps.clock, &self.inner.moves);
         let mut observe_at = clock.monotonic() + OBSERVE_INTERVAL;
         let mut interval = STEP_INTERVAL_MIN;
         loop {
+            // Only the copy needs a slot. After a change of the target, the move waits for another.
+            if !self.has_data_to_copy(group) {
+                slot.take();
+            } else if slot.is_none() {
+                return group;
+            }
             match self.move_one_step(group).await {
                 Ok(true) => {}
                 Ok(false) => {
@@ -117,6 +124,16 @@ impl Node {
                 }
             }
         }
+    }
+
+    /// Whether a move's target has a replica that does not vote yet.
+    fn has_data_to_copy(&self, group: GroupId) -> bool {
+        let (metadata, Some(replica)) = (self.metadata(), self.replica(group)) else {
+            return false;
+        };
+        let voters = &replica.members().voters;
+        let mut target = metadata.topics.partition(group).into_iter().flat_map(|it| &it.target);
+        target.any(|(replica, _)| !voters.contains(replica))
     }
 
     /// Returns the move's target, and how far the replicas are that do not vote yet.

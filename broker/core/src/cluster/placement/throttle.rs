@@ -31,6 +31,8 @@ use crate::error::BrokerError;
 const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest interval between two plans. Each visits all moves, and each move changes the metadata.
 const PLAN_INTERVAL_MIN: Duration = Duration::from_millis(25);
+/// With many moves, a new one waits for a slot anyway, so plans can be rarer.
+const PLAN_INTERVAL_PER_MOVE: Duration = Duration::from_millis(1);
 
 impl Node {
     /// Returns the rates of all nodes.
@@ -64,13 +66,14 @@ impl Node {
                 // Raft detects a lost message, and sends its entries again.
                 self.inner.deps.streams.send(node, batch);
             });
-            let may_throttle = metadata.topics.moving().next().is_some();
-            if may_throttle {
-                tokio::time::sleep(PLAN_INTERVAL_MIN).await;
+            let moves = u32::try_from(metadata.topics.moving().count()).unwrap_or(u32::MAX);
+            let pause = (PLAN_INTERVAL_PER_MOVE * moves).clamp(PLAN_INTERVAL_MIN, RELEASE_INTERVAL);
+            if moves > 0 {
+                tokio::time::sleep(pause).await;
             }
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(RELEASE_INTERVAL - PLAN_INTERVAL_MIN), if may_throttle => {}
+                () = tokio::time::sleep(RELEASE_INTERVAL - pause), if moves > 0 => {}
                 () = self.inner.cancel.cancelled() => return,
             }
         }
@@ -110,7 +113,11 @@ impl Node {
                     plan.flows.insert((group, replica), limits);
                     let kafka_rate = kafka_rate(metadata, Side::Leader, group, self.id())
                         .or(kafka_rate(metadata, Side::Follower, group, node));
-                    if let Some(local) = local.as_ref().filter(|_| kafka_rate.is_none()) {
+                    let has_begun =
+                        members.as_ref().is_some_and(|it| it.learners.contains(&replica));
+                    if let Some(local) =
+                        local.as_ref().filter(|_| has_begun && kafka_rate.is_none())
+                    {
                         plan.sizes.insert((group, replica), local.status().size_bytes);
                     }
                 }

@@ -29,6 +29,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 const LISTING_WAIT: Duration = Duration::from_secs(15);
 /// How long a survey that could not read another replica is shown before it is repeated.
 const SURVEY_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a node without a copy waits for its metadata, before it counts as unreachable.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -185,7 +186,7 @@ fn start_reading(node: &Node, group: GroupId) -> Reading {
 async fn read(node: &Node, group: GroupId) -> GetCopiesResponse {
     let runs = &node.inner.runs;
     if group != METADATA_GROUP
-        && (runs.has_gone_back() || runs.is_restored() || !shares_metadata(node).await)
+        && (runs.has_gone_back() || runs.is_restored() || !shares_metadata(node, group).await)
     {
         return GetCopiesResponse { awaits_replacement: true, ..GetCopiesResponse::default() };
     }
@@ -209,18 +210,21 @@ async fn read(node: &Node, group: GroupId) -> GetCopiesResponse {
 }
 
 /// Whether the node's metadata is the cluster's, so that a group ID means the same partition. It
-/// waits for a node that is switching to recovered metadata.
-async fn shares_metadata(node: &Node) -> bool {
+/// waits for the metadata to arrive, and without a limit if the node may have the best copy.
+async fn shares_metadata(node: &Node, group: GroupId) -> bool {
     let is_shared = || {
         let replica = node.replica(METADATA_GROUP);
         replica.is_some_and(|it| it.replica_view().is_in_service) && !node.has_abandoned_metadata()
     };
-    let wait = async {
-        while !is_shared() {
-            tokio::time::sleep(METADATA_POLL_INTERVAL).await;
+    let clock = &node.inner.deps.clock;
+    let deadline = clock.monotonic() + METADATA_TIMEOUT;
+    while !is_shared() {
+        if clock.monotonic() >= deadline && node.engine().lacks_directory(group) {
+            return false;
         }
-    };
-    tokio::time::timeout(METADATA_TIMEOUT, wait).await.is_ok()
+        tokio::time::sleep(METADATA_POLL_INTERVAL).await;
+    }
+    true
 }
 
 /// Describes this node's copies to the node that coordinates a recovery. Blocks.

@@ -25,9 +25,9 @@ const FILE_NAME: &str = "fences";
 struct FenceSet(BTreeMap<GroupId, Fence>);
 
 impl FenceSet {
-    /// Merges `fences` into the set, and returns whether it changed.
-    fn merge(&mut self, fences: &[Fence]) -> bool {
-        let mut has_changed = false;
+    /// Merges `fences` into the set, and returns the groups whose fences have risen.
+    fn merge(&mut self, fences: &[Fence]) -> Vec<GroupId> {
+        let mut raised = Vec::new();
         for fence in fences {
             let known = self.get(fence.group_id);
             let merged = Fence {
@@ -37,10 +37,10 @@ impl FenceSet {
             };
             if merged != known {
                 self.0.insert(fence.group_id, merged);
-                has_changed = true;
+                raised.push(fence.group_id);
             }
         }
-        has_changed
+        raised
     }
 
     fn get(&self, group_id: GroupId) -> Fence {
@@ -92,7 +92,7 @@ impl Fences {
         let file = SavedMessage::<SavedFences>::open(disk, data_dir.join(FILE_NAME), MAGIC)?;
         let saved = file.get().unwrap_or_default();
         let mut set = FenceSet::default();
-        let version = u64::from(set.merge(&saved.fences));
+        let version = u64::from(!set.merge(&saved.fences).is_empty());
         Ok(Self {
             set: RwLock::new(set),
             version: AtomicU64::new(version),
@@ -104,14 +104,14 @@ impl Fences {
         })
     }
 
-    /// Adds fences in memory, effective immediately. Returns whether any was new.
-    pub(crate) fn merge(&self, fences: &[Fence]) -> bool {
-        let has_changed = !fences.is_empty() && self.set.write().merge(fences);
-        if has_changed {
+    /// Adds fences in memory, effective immediately. Returns the groups of the new ones.
+    pub(crate) fn merge(&self, fences: &[Fence]) -> Vec<GroupId> {
+        let raised = if fences.is_empty() { Vec::new() } else { self.set.write().merge(fences) };
+        if !raised.is_empty() {
             self.version.fetch_add(1, Ordering::AcqRel);
             self.changed.notify_one();
         }
-        has_changed
+        raised
     }
 
     /// Makes the current state durable. Blocks.
@@ -211,9 +211,9 @@ mod tests {
     #[test]
     fn merging_never_lowers_a_fence() {
         let fences = open(&SimDisk::new(1), false);
-        assert!(fences.merge(&[fence(7, 20, 1_005)]));
-        assert!(!fences.merge(&[fence(7, 20, 1_005), fence(7, 10, 900), fence(8, 0, 0)]));
-        assert!(fences.merge(&[fence(7, 30, 1_001)]));
+        assert_eq!(fences.merge(&[fence(7, 20, 1_005)]), [7]);
+        assert!(fences.merge(&[fence(7, 20, 1_005), fence(7, 10, 900), fence(8, 0, 0)]).is_empty());
+        assert_eq!(fences.merge(&[fence(7, 30, 1_001)]), [7]);
         assert_eq!(fences.all(), [fence(7, 30, 1_005)]);
     }
 

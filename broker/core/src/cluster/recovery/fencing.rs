@@ -26,9 +26,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 impl Fencing<'_> {
     /// Adopts fences from another node of this cluster.
     pub(crate) fn learn_fences(self, fences: &[Fence]) {
-        if self.node.inner.fences.merge(fences) {
+        let raised = self.node.inner.fences.merge(fences);
+        if !raised.is_empty() {
             tracing::warn!("a recovery has fenced the replicas that predate it");
-            self.node.inner.replicas.reopened.notify_one();
+            self.node.inner.replicas.revisit(raised);
         }
     }
 
@@ -144,34 +145,25 @@ impl Fencing<'_> {
         Ok(unless_corrupt(self.node.engine().replica_of(raft_group))?.is_some_and(|id| id < first))
     }
 
-    /// Sets aside partition replicas that are fenced, or whose topics the metadata no longer
-    /// knows. Returns whether none is left.
-    pub(crate) async fn set_aside_abandoned(self, metadata: &Metadata) -> bool {
-        let engine = self.node.engine().clone();
-        let Ok(on_disk) = self.node.run_blocking(move || engine.groups_on_disk()).await else {
-            return false;
-        };
-        let mut is_done = true;
-        for raft_group in on_disk.into_iter().filter(|raft_group| *raft_group != METADATA_GROUP) {
-            if matches!(self.has_abandoned_replica(metadata, raft_group), Ok(false)) {
-                continue;
-            }
-            // The directory is locked, so retry later. A running repair will abort because of the
-            // fence, and a running recovery installs its own replica.
-            let Some(_lock) = self.node.inner.replicas.try_lock(raft_group) else {
-                is_done = false;
-                continue;
-            };
-            let outcome = match self.has_abandoned_replica(metadata, raft_group) {
-                Ok(true) => self.set_aside(raft_group).await,
-                other => other.map(drop),
-            };
-            if let Err(error) = outcome {
-                tracing::error!(raft_group, %error, "cannot set aside an abandoned replica");
-                is_done = false;
-            }
+    /// Sets a partition replica aside if it is abandoned. Returns false if that must be retried.
+    pub(crate) async fn set_aside_if_abandoned(
+        self,
+        metadata: &Metadata,
+        raft_group: GroupId,
+    ) -> bool {
+        let is_abandoned = || self.has_abandoned_replica(metadata, raft_group);
+        if matches!(is_abandoned(), Ok(false)) || self.node.engine().lacks_directory(raft_group) {
+            return true;
         }
-        is_done
+        // A running repair will abort because of the fence, and a running recovery installs its own
+        // replica.
+        let Some(_lock) = self.node.inner.replicas.try_lock(raft_group) else { return false };
+        let outcome = match is_abandoned() {
+            Ok(true) => self.set_aside(raft_group).await,
+            other => other.map(drop),
+        };
+        let log = |error: &_| tracing::error!(raft_group, %error, "cannot set aside an abandoned replica");
+        outcome.inspect_err(log).is_ok()
     }
 
     pub(crate) async fn set_aside(self, raft_group: GroupId) -> Result<(), StorageError> {

@@ -72,18 +72,10 @@ impl Repairs<'_> {
             let response = self.node.inner.deps.calls.read_compacted(&address, request).await;
             let data = response.map_err(|error| error.to_string())?.data;
             let written =
-                self.write_blocking(move || receiver.take(&data).map(|()| receiver)).await?;
+                self.node.run_blocking(move || receiver.take(&data).map(|()| receiver)).await;
             receiver = written.map_err(|error| error.to_string())?;
         }
-        self.write_blocking(|| receiver.finish()).await?.map_err(|error| error.to_string())
-    }
-
-    async fn write_blocking<T: Send + 'static>(
-        self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, String> {
-        let done = self.node.inner.deps.tasks.run_blocking(work).await;
-        done.map_err(|error| format!("writing compacted segments failed: {error}"))
+        self.node.run_blocking(|| receiver.finish()).await.map_err(|error| error.to_string())
     }
 
     /// Handles `NodeService.ReadCompacted`.

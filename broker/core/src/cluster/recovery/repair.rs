@@ -146,7 +146,11 @@ impl Repairs<'_> {
                 Ok(()) => return group,
                 Err(RepairError::Transient(why)) => self.back_off(group, &why).await,
                 Err(RepairError::Permanent(why)) => {
-                    tracing::error!(group, %why, "the replica cannot be repaired");
+                    // A restored node has reported that once for all its replicas.
+                    if !self.node.engine().journal_record(group).is_ok_and(|it| it.is_incomplete())
+                    {
+                        tracing::error!(group, %why, "the replica cannot be repaired");
+                    }
                     self.node.inner.deps.metrics.repaired(false, 0);
                     self.wait_until_replaced(group, &why).await;
                     return group;

@@ -1,8 +1,6 @@
 //! Lists, reads and deletes the copies that were set aside on any node, so that an operator can
 //! publish the events that a recovery has given up.
 
-use std::time::Duration;
-
 use futures::future::join_all;
 use highwater_storage::StorageError;
 use highwater_wire::internal::inspect_set_aside_request::Request;
@@ -16,8 +14,6 @@ use crate::cluster::view::TopicView;
 use crate::cluster::{METADATA_GROUP, NodeId};
 use crate::error::{BrokerError, data_dir_advice};
 use crate::replica::RetiredCopy;
-
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The copies that no longer serve, as one node reaches them.
 #[doc(hidden)]
@@ -109,16 +105,14 @@ impl SetAsideCopies<'_> {
         if !self.0.is_alive(node) {
             return Err(unavailable("is not alive".into()));
         }
-        let response = self.0.inner.deps.calls.inspect_set_aside(&address, request);
-        match tokio::time::timeout(RESPONSE_TIMEOUT, response).await {
-            Ok(Err(PeerError::Refused { reason, message, .. })) if reason == "INVALID_ARGUMENT" => {
+        match self.0.inner.deps.calls.inspect_set_aside(&address, request).await {
+            Err(PeerError::Refused { reason, message, .. }) if reason == "INVALID_ARGUMENT" => {
                 Err(invalid(&format!("node {node}"), message))
             }
-            Ok(Ok(response)) if !response.disk_error.is_empty() => {
+            Ok(response) if !response.disk_error.is_empty() => {
                 Err(BrokerError::Internal(response.disk_error))
             }
-            Ok(response) => response.map_err(|error| unavailable(format!("has failed: {error}"))),
-            Err(_) => Err(unavailable("did not respond".into())),
+            response => response.map_err(|error| unavailable(format!("has failed: {error}"))),
         }
     }
 

@@ -21,9 +21,8 @@ use crate::cluster::GroupId;
 use crate::internal_topics::is_internal;
 
 /// The wait for the store's first response, which is short because every partition waits for it.
+/// Later requests fail only if they stall.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
-/// The limit for a series of requests. A partition's listing can have a hundred pages.
-const READ_TIMEOUT: Duration = Duration::from_secs(40);
 /// The time for verifying objects. A partition may have terabytes of them.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(15);
 const CONCURRENT_TOPICS_MAX: usize = 16;
@@ -124,16 +123,6 @@ impl Uploads {
     }
 }
 
-async fn within<T>(
-    limit: Duration,
-    requests: impl Future<Output = Result<T, StoreError>>,
-) -> Result<T, String> {
-    match tokio::time::timeout(limit, requests).await {
-        Ok(result) => result.map_err(|error| error.message),
-        Err(_) => Err(format!("the store did not respond within {limit:?}")),
-    }
-}
-
 impl Recovery<'_> {
     pub(super) async fn find_uploads(self, group: GroupId) -> Uploads {
         let metadata = self.node.metadata();
@@ -152,7 +141,8 @@ impl Recovery<'_> {
         let directory = partition_directory(&metadata.cluster_id, &topic.id, partition);
         let read = async {
             let store = self.cluster_store().await?;
-            let stored = within(READ_TIMEOUT, StoredPartition::read(&*store, &directory)).await?;
+            let stored =
+                StoredPartition::read(&*store, &directory).await.map_err(|it| it.message)?;
             Ok::<_, String>(Uploads::Found(store, stored))
         };
         read.await.unwrap_or_else(|why| Uploads::Unknown { why, is_tiered })
@@ -164,7 +154,9 @@ impl Recovery<'_> {
         let store = self.node.engine().remote_store();
         let store = store.ok_or_else(|| format!("node {node} has no remote.url"))?;
         let listing = store.list_directories(&metadata.cluster_id);
-        let is_empty = within(FIRST_RESPONSE_TIMEOUT, listing).await?.is_empty();
+        let listing = tokio::time::timeout(FIRST_RESPONSE_TIMEOUT, listing).await;
+        let silent = |_| format!("the store did not respond within {FIRST_RESPONSE_TIMEOUT:?}");
+        let is_empty = listing.map_err(silent)?.map_err(|it| it.message)?.is_empty();
         match metadata.tiering.url() {
             Some(url) if is_empty => Err(format!(
                 "the store of node {node} has nothing of this cluster, which uploads to {url}"
@@ -191,8 +183,9 @@ impl Recovery<'_> {
                 let history = Arc::clone(&self.node.metadata().log_history);
                 let truncated_since = move |epoch| history.truncated_since(group, epoch);
                 let plan = RecoveryPlan::new(&**store, stored, copy, &truncated_since, choice);
-                let plan = within(READ_TIMEOUT, plan).await;
-                plan.unwrap_or_else(|why| RecoveryPlan::without_store(copy, &why, choice))
+                let unreadable =
+                    |it: StoreError| RecoveryPlan::without_store(copy, &it.message, choice);
+                plan.await.unwrap_or_else(unreadable)
             }
         }
     }
@@ -215,7 +208,7 @@ impl Recovery<'_> {
             }
             stream::iter(searches).buffered(CONCURRENT_TOPICS_MAX).try_collect::<Vec<_>>().await
         };
-        Ok(within(READ_TIMEOUT, find).await?.into_iter().flatten().collect())
+        Ok(find.await.map_err(|it| it.message)?.into_iter().flatten().collect())
     }
 }
 

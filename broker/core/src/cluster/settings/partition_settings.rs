@@ -31,8 +31,13 @@ pub(crate) fn partition_settings(metadata: &Metadata, topic: &TopicView) -> Part
 }
 
 impl Node {
-    /// Passes what [`PartitionSettings`] cannot hold to a topic's replicas on this node.
-    pub(crate) fn configure_replicas(&self, metadata: &Metadata, topic: &TopicView) {
+    /// Passes what [`PartitionSettings`] cannot hold to this node's replicas of a topic's `groups`.
+    pub(crate) fn configure_replicas(
+        &self,
+        metadata: &Metadata,
+        topic: &TopicView,
+        groups: impl Iterator<Item = u64>,
+    ) {
         let gain_min =
             if topic.name == "__scheduled" { GainMin::AnyRecord } else { GainMin::Worthwhile };
         let triggers = CompactionTriggers {
@@ -42,7 +47,7 @@ impl Node {
                 .then_some(gain_min),
             erases: false,
         };
-        for replica in topic.partitions.iter().filter_map(|it| self.engine().get(it.group)) {
+        for replica in groups.filter_map(|group| self.engine().get(group)) {
             replica.set_compaction_triggers(triggers);
             replica.set_writable(!metadata.mirrors.is_read_only(&topic.name));
         }

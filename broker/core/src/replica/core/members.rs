@@ -243,6 +243,10 @@ impl Core {
         self.raw.raft.has_pending_conf()
     }
 
+    pub(crate) fn has_learners(&self) -> bool {
+        !self.raw.store().members.learners.is_empty()
+    }
+
     /// Returns the membership as applied on this replica.
     pub fn members(&self) -> Members {
         Members::new(&self.raw.store().members, &self.state.nodes)

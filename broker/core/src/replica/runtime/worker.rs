@@ -229,9 +229,11 @@ impl Worker {
                 mark_dirty(&mut self.dirty, replica);
             }
             // Staggered, so that thousands of groups do not all refresh on the same tick.
-            if (self.ticks + group).is_multiple_of(FOLLOWERS_TICKS) && replica.core.is_leader() {
+            let is_due = (self.ticks + group).is_multiple_of(FOLLOWERS_TICKS);
+            // A move waits to see its learner catch up.
+            if (is_due || replica.core.has_learners()) && replica.core.is_leader() {
                 *replica.shared.followers.lock() = replica.core.followers();
-                if replica.lacks_mirror_stop() {
+                if is_due && replica.lacks_mirror_stop() {
                     self.retention_due.push(*group);
                 }
             }

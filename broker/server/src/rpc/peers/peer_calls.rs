@@ -33,8 +33,9 @@ use crate::service::{TIMEOUT_MS_DEFAULT, produce_timeout};
 /// The timeout of a call, in addition to any wait that the request specifies.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The additional time allowed for a step of a recovery, which may read or rewrite a whole replica.
-const RECOVERY_MAX: Duration = Duration::from_secs(80);
+/// A step of a recovery may read or rewrite a whole replica, so in effect it has no deadline. The call
+/// fails if the peer stops responding to pings.
+const RECOVERY_MAX: Duration = Duration::from_hours(24);
 
 /// The additional time allowed for a new leader to load a partition's queues.
 const QUEUE_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -14,7 +14,7 @@ use crate::unary::{CallOptions, RetryMode};
 
 /// The work grows with the data, so in effect it has no deadline. The call fails if the node stops
 /// responding to pings.
-const TIMEOUT_MIN: Duration = Duration::from_hours(24);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// What a recovery does if it cannot keep both the chosen replica's events and all uploaded ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -88,9 +88,9 @@ pub struct UnknownUploads {
 }
 
 /// Returns the options of a call for which a node may read a whole replica.
-pub(crate) fn slow_call(admin: &Admin, retry_mode: RetryMode) -> CallOptions<'static> {
-    let timeout = admin.client.shared.config.request_timeout.max(TIMEOUT_MIN);
-    CallOptions { retry_mode, ..CallOptions::waiting(timeout) }
+pub(crate) fn slow_call(retry_mode: RetryMode) -> CallOptions<'static> {
+    let (attempt_timeout, wait_max) = (Some(ATTEMPT_TIMEOUT), ATTEMPT_TIMEOUT);
+    CallOptions { retry_mode, attempt_timeout, wait_max, ..CallOptions::default() }
 }
 
 impl Admin {
@@ -115,7 +115,7 @@ impl Admin {
         });
         let retry_mode =
             if from_node.is_some() { RetryMode::IfNotApplied } else { RetryMode::Always };
-        let response = match self.call_with(slow_call(self, retry_mode), request).await {
+        let response = match self.call_with(slow_call(retry_mode), request).await {
             Err(error) if error.code() == Code::Unimplemented && choice == UploadsChoice::Fail => {
                 return Ok(Copies::of_replicas(self.call(retry_mode, target).await?));
             }

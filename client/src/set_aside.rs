@@ -66,8 +66,7 @@ impl Admin {
     pub async fn set_aside_copies(&self, topic: &str) -> Result<SetAsideCopies, AdminError> {
         let mut request = v1::ListSetAsideRequest::default();
         topic.clone_into(&mut request.topic);
-        let listed =
-            self.call_with(slow_call(self, RetryMode::Always), request).await?.into_inner();
+        let listed = self.call_with(slow_call(RetryMode::Always), request).await?.into_inner();
         let copies = listed.copies.into_iter().map(|copy| SetAsideCopy {
             node: copy.node_id,
             directory: copy.directory,
@@ -92,7 +91,7 @@ impl Admin {
     ) -> Result<u32, AdminError> {
         let mut request = v1::DeleteSetAsideRequest::default();
         (request.node_id, request.directories) = (node, directories);
-        let deleted = self.call_with(slow_call(self, RetryMode::IfNotApplied), request).await?;
+        let deleted = self.call_with(slow_call(RetryMode::IfNotApplied), request).await?;
         Ok(deleted.into_inner().deleted)
     }
 
@@ -105,7 +104,7 @@ impl Admin {
         let mut request = v1::ReadSetAsideRequest::default();
         (request.node_id, request.directory) = (copy.node, copy.directory.clone());
         request.offset = offset;
-        let page = self.call_with(slow_call(self, RetryMode::Always), request).await?.into_inner();
+        let page = self.call_with(slow_call(RetryMode::Always), request).await?.into_inner();
         let batches: Result<_, String> = page.batches.into_iter().map(StoredBatch::parse).collect();
         let malformed =
             |why| AdminError::Malformed { what: format!("a batch of {}: {why}", copy.directory) };

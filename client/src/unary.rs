@@ -46,6 +46,8 @@ pub(crate) struct CallOptions<'a> {
     pub(crate) retry_mode: RetryMode,
     /// The limit for all attempts together, instead of the client's request timeout.
     pub(crate) timeout: Option<Duration>,
+    /// A longer limit for an attempt that has begun within `timeout`.
+    pub(crate) attempt_timeout: Option<Duration>,
     /// Whether one attempt may take all of that time, even though the call can be retried.
     pub(crate) is_slow: bool,
     /// Whether to start with the second node, because the first is being asked already.
@@ -168,6 +170,8 @@ impl Admin {
                     if let Some(attempts) = options.attempts {
                         attempts.fetch_add(1, Ordering::Relaxed);
                     }
+                    let deadline =
+                        options.attempt_timeout.map_or(deadline, |it| shared.env.now() + it);
                     let timeout = deadline.saturating_duration_since(shared.env.now());
                     let channel = channel.with_isolation(options.isolation);
                     send(channel, path, request, timeout).await.map_err(|mut refusal| {

@@ -209,7 +209,11 @@ pub(crate) async fn run(
     if from.is_some() && !topics.is_empty() {
         all::require_metadata(session, &admin).await?;
     }
-    let copies = list_copies(&admin, lost, choice).await;
+    let copies = tokio::select! {
+        copies = list_copies(&admin, lost, choice) => copies,
+        // A node that lacks the metadata cannot get it then, and would be waited for forever.
+        failure = all::stalled_metadata(session, &admin), if !topics.is_empty() => return Err(failure),
+    };
     let context = format!("looking for copies of {name}");
     let copies = copies.map_err(|error| Failure::from(error).context(&context))?;
     let Some(from) = from else { return show(session, copies.into()) };

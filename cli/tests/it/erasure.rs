@@ -158,6 +158,18 @@ fn expired_segment_is_erased() {
 }
 
 #[test]
+fn idle_partition_expires_after_all_of_it_was_compacted() {
+    let nodes = Nodes::start_with(1, check_often);
+    let settings = "-ccleanup.policy=compact,delete -cmax.compaction.lag.ms=1s -cretention.ms=1h";
+    nodes.run_ok(&format!("topic create people -p1 {settings}"));
+    nodes.store("produce people -k 7", "old\nSECRET\n");
+    let is_compacted = || async { nodes.run_ok("consume people").lines().count() == 1 };
+    nodes.runtime.block_on(until("compaction", is_compacted));
+    nodes.cluster.advance(std::time::Duration::from_hours(2));
+    nodes.until_erased();
+}
+
+#[test]
 fn expired_events_are_erased_from_a_recycled_file() {
     let nodes = Nodes::start_with(1, |config| config.topics.retention_check_ms = 500);
     nodes.run_ok("topic create people -p1 -csegment.bytes=1MiB -cretention.ms=1h");

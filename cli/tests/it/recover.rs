@@ -397,3 +397,34 @@ fn copy_that_an_earlier_recovery_gave_up_returns_with_a_warning() {
     assert_eq!(run("consume orders"), "old\n");
     runtime.block_on(cluster.stop());
 }
+
+#[test]
+fn recovered_partition_is_not_down_while_its_replicas_are_copied() {
+    let nodes = Nodes::start_with(5, |config| config.cluster_move_bytes_per_second = 1_024);
+    nodes.run_ok("topic create orders -p 1");
+    nodes.run_ok("cluster move orders -p 0 --to 3,4,5");
+    nodes.until_output("topic describe orders", "3, 4, 5");
+    nodes.run_ok("cluster health --wait");
+    nodes.produce("produce orders", &format!("{}\n", "x".repeat(100_000)).repeat(50));
+    nodes.run_ok("cluster health --wait");
+    nodes.kill(&[3, 4]);
+    nodes.until_output("cluster recover orders --all", "recovered");
+    nodes.until_output("cluster health", "every partition has a leader");
+    nodes.run_ok("cluster recover --all");
+    let moves = nodes.run_ok("cluster balance");
+    assert!(moves.contains("orders") && !moves.contains("a majority"), "{moves}");
+}
+
+#[test]
+fn lost_events_include_a_partition_that_the_recovered_metadata_lacks() {
+    let nodes = Nodes::start_with(3, |_| {});
+    nodes.run_ok("topic create orders -p 1");
+    nodes.run_ok("cluster health --wait");
+    nodes.kill(&[2]);
+    nodes.run_ok("topic alter orders -p 2");
+    nodes.produce("produce orders -p 1", "forgotten\n");
+    nodes.kill(&[0, 1]);
+    nodes.restart(&[2], || nodes.until_output("cluster recover --metadata --from 3", "in place"));
+    nodes.restart(&[0, 1], || ());
+    nodes.until_output("cluster lost-events orders -p 1", "forgotten");
+}

@@ -251,6 +251,15 @@ class Shipping(Feature):
             self.letters - self.queue_counts(self.name)["dead_lettered"]
         )
         self.orphans |= set(map(to_original, letters)) - jobs
+        # A failover can leave such letters waiting, and a redrive could not reopen their jobs.
+        orphans = {
+            "{partition}:{offset}".format(**it)
+            for it in letters
+            if to_original(it) not in jobs
+        }
+        waiting = self.waiting_letters() if self.can_select_letters else {}
+        for letter in orphans & waiting.keys():
+            self.operator.run("queue", "dismiss", self.name, f"--letter={letter}")
         # Work has to be repeated if it came after the backup, or if its job did.
         work = self.history.read_bytes()[self.verified_bytes : self.backed_up_bytes]
         lines = work.splitlines(keepends=True)

@@ -99,6 +99,13 @@ impl PartitionView {
         all.filter(|(_, on)| *on == node).map(|(id, _)| *id).max()
     }
 
+    /// Whether a move replaces all replicas, also on a node that stays, as a recovery does. The group
+    /// then continues without a majority of `replicas`.
+    pub(crate) fn is_being_recovered(&self) -> bool {
+        self.target.iter().all(|replica| !self.replicas.contains(replica))
+            && self.target.iter().any(|(_, node)| self.replica_nodes().any(|old| old == *node))
+    }
+
     /// Whether a replica on a node is or was assigned to the partition.
     pub(crate) fn knows(&self, replica: ReplicaId, node: NodeId) -> bool {
         let mut all = self.replicas.iter().chain(&self.target).chain(&self.leaving);

@@ -296,6 +296,12 @@ pub(super) async fn require_metadata(session: &Session, admin: &Admin) -> Result
     if has_leader(&cluster) { Ok(()) } else { Err(leaderless_metadata()) }
 }
 
+/// Like [`loss_of_metadata`], and returns the error. A listing that needs no waiting finishes sooner.
+pub(super) async fn stalled_metadata(session: &Session, admin: &Admin) -> Failure {
+    loss_of_metadata(session, admin).await;
+    leaderless_metadata()
+}
+
 /// Returns once the metadata group stays without a leader, as when its replicas find a conflict.
 async fn loss_of_metadata(session: &Session, admin: &Admin) {
     loop {

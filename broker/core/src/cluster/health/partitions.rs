@@ -41,7 +41,11 @@ impl Survey {
             if is_sound && !faults.affect(&partition) && partition.quarantined.is_empty() {
                 continue;
             }
-            let is_leaderless = faults.is_leaderless(&partition);
+            let has_recovered = is_reported(&partition)
+                && self
+                    .placement(&topic, &partition)
+                    .is_some_and(PartitionView::is_being_recovered);
+            let is_leaderless = faults.is_leaderless(&partition) && !has_recovered;
             self.availability.leaderless_partitions += usize::from(is_leaderless);
             self.under_replicated += u32::from(!is_leaderless);
             self.outages.iter_mut().for_each(|it| it.count(&topic, &partition, is_leaderless));

@@ -220,7 +220,12 @@ fn describe(
     (described.topic, described.topic_id, described.partition) = match partition_of(metadata, state)
     {
         Some((known, partition)) => (known.name.clone(), known.id.clone(), partition),
-        None => (state.successor_name.clone(), state.topic_id.clone(), state.partition),
+        None => {
+            // Recovered metadata may have the topic, but lack a partition that was added to it.
+            let known = metadata.topics.values().find(|topic| topic.id == state.topic_id);
+            let name = known.map_or(&state.successor_name, |topic| &topic.name);
+            (name.clone(), state.topic_id.clone(), state.partition)
+        }
     };
     let is_other = described.topic != topic && described.topic_id != topic;
     if !topic.is_empty() && is_other && !described.topic_id.is_empty() {

@@ -220,8 +220,10 @@ pub(super) fn local_segments(
     let compacted = compacted.into_iter().flat_map(|manifest| manifest.segments);
     let compacted = compacted.filter(|segment| segment.end_offset > log_start);
     let mut log = reader.log.segments();
-    // Skip segments that are already compacted and about to leave the log.
+    // Skip segments that are already compacted and about to leave the log. The active one may be empty.
+    let active = log.pop();
     log.retain(|segment| segment.end_index > compacted_to);
+    log.extend(active);
     let compacted = compacted.map(|segment| RetentionSegment {
         end_offset: segment.end_offset,
         bytes: segment.bytes,

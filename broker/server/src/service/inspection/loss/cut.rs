@@ -240,16 +240,16 @@ impl InspectionService {
         }
         let lengths = cut.ranges.values().map(|it| it.as_ref().map(length));
         let deleted = lengths.sum::<Option<u64>>().unwrap_or(u64::MAX);
-        let stops_queues = cut.deletes_topic && !queues.is_empty();
-        let outlook = if stops_queues { ", and cannot write new ones" } else { "" };
         let losses = waiting.into_iter().filter_map(|(owner, waiting)| {
+            let stops_queue = cut.deletes_topic && matches!(owner, Resource::Queue(_));
+            let outlook = if stops_queue { ", and cannot write new ones" } else { "" };
             let lost = Count {
                 is_estimate: !cut.deletes_topic,
                 ..waiting.map(|it| it.min(deleted)).into()
             };
             let predicate = format!("loses {}{outlook}", lost.of("waiting dead letter"));
             let finding = Finding::about(Kind::WaitingDeadLetters, owner, &predicate).count(lost);
-            (stops_queues || !lost.is_zero()).then_some(finding)
+            (stops_queue || !lost.is_zero()).then_some(finding)
         });
         losses.collect()
     }

@@ -178,9 +178,7 @@ impl ClusterState {
     }
 
     pub(crate) fn wait_of(&self, partition: &PartitionView) -> Option<Wait<'_>> {
-        let has_recovered =
-            partition.is_being_recovered() && self.loads.is_reported(partition.group);
-        if !self.has_live_majority(partition) && !has_recovered {
+        if !self.has_live_majority(partition) && !partition.is_being_recovered() {
             return Some(Wait::Majority);
         }
         let blocked = arriving(partition).filter_map(|node| self.node(node)).find_map(|node| {

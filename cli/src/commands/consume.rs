@@ -83,9 +83,10 @@ pub(crate) async fn run(session: &Session, mut consume: Consume) -> Result<(), F
             }
         }
     };
+    let is_named = consume.group.is_some() || consume.topics.is_empty();
     match watcher.watch_during(Box::pin(reading)).await {
         Err(failure) => Err(diagnose_outage(client, failure).await),
-        Ok(()) if consume.group.is_some() && HAS_MISSED_EVENTS.load(Ordering::Relaxed) => {
+        Ok(()) if is_named && HAS_MISSED_EVENTS.load(Ordering::Relaxed) => {
             Err(Failure::from_reason(
                 reason::EVENTS_MISSED,
                 "some events were deleted or lost before they were read".to_owned(),
@@ -95,8 +96,8 @@ pub(crate) async fn run(session: &Session, mut consume: Consume) -> Result<(), F
     }
 }
 
-/// Makes a group's read fail once it has printed the remaining events, because a script sees no
-/// warning. A read without a group prints what the topic has, and would fail every time.
+/// Makes the read of a group or a queue fail once it has printed the remaining events, because a script
+/// sees no warning. Any other read prints what the topic has, and would fail every time.
 pub(super) fn note_missed_events() {
     HAS_MISSED_EVENTS.store(true, Ordering::Relaxed);
 }

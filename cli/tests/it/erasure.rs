@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use highwater_remote::MemoryStore;
 use highwater_testing::{Config, until};
 
+use crate::cluster::Cluster;
 use crate::nodes::Nodes;
 use crate::{stdout, tiered};
 
@@ -49,6 +50,7 @@ fn deleted_topic_is_erased_on_every_node() {
     let nodes = Nodes::start_with(3, check_often);
     nodes.run_ok("topic create people");
     nodes.store("produce people", "SECRET\n");
+    nodes.store("produce people --delay 1d", "SECRET\n");
     nodes.run_ok("topic delete people");
     nodes.until_erased();
 }
@@ -137,6 +139,55 @@ fn trim_erases_the_local_segment_of_a_tiered_topic() {
     nodes.kill(&[0, 1, 2]);
     nodes.restart(&[0, 1, 2], || ());
     assert_eq!(nodes.run_ok("consume people"), "bob@example.org\nthird\nfourth\n");
+}
+
+#[test]
+fn trim_erases_the_copy_of_a_mirror() {
+    let source = Cluster::start_with(|config| config.kafka.listen = Some("127.0.0.1:0".into()));
+    let publish = |lines: &str| source.produce(&["produce", "people"], lines.as_bytes());
+    source.run_ok(&["topic", "create", "people", "-p1"]);
+    assert!(publish(&format!("{SECRET}\nkept\n")).status.success());
+    let servers = vec![source.broker.kafka_addr().unwrap().to_string()];
+    let standby = Nodes::start_with(1, move |config| {
+        check_often(config);
+        config.mirrors.sync_interval_ms = 100;
+        config.mirrors.sources.entry("old".to_owned()).or_default().servers.clone_from(&servers);
+    });
+    standby.run_ok("mirror create old --topics people");
+    standby.until_output("consume people", SECRET);
+    source.run_ok(&["topic", "trim", "people", "--to", "1", "--yes"]);
+    standby.until_erased();
+    assert!(publish("later\n").status.success());
+    standby.until_output("consume people", "later");
+    standby.run_ok("mirror promote old");
+    assert_eq!(standby.run_ok("consume people"), "kept\nlater\n");
+}
+
+#[test]
+fn trim_does_not_wait_for_the_copy_of_a_compacted_partition() {
+    let nodes = Nodes::start_with(3, |config| {
+        check_often(config);
+        config.cluster_move_bytes_per_second = 128 << 10;
+    });
+    let settings =
+        "-ccleanup.policy=compact,delete -cmax.compaction.lag.ms=1s -csegment.bytes=1MiB";
+    nodes.run_ok(&format!("topic create people -p1 -r1 {settings}"));
+    nodes.run_ok("cluster move people -p0 --to 1");
+    nodes.run_ok("cluster health --wait");
+    let line = |key, value| format!("{{\"key\": \"{key}\", \"value\": \"{value}\"}}\n");
+    // Their copy takes longer than the test waits.
+    let others = String::from_iter((1..240).map(|key| line(key, "x".repeat(50_000))));
+    nodes.store("produce people --input json", &(line(0, "SECRET".into()) + &others));
+    nodes.produce("produce people --input json", &line(239, "last".into()));
+    nodes.runtime.block_on(until("compaction", || async {
+        nodes.run_ok("consume people --offset 239 -f %o,") == "240,"
+    }));
+    nodes.run_ok("cluster move people -p0 --to 2");
+    let is_copied = || async { !files_with(&nodes.data_dirs[1], SECRET).is_empty() };
+    nodes.runtime.block_on(until("the first file", is_copied));
+    nodes.run_ok("topic trim people --to 1");
+    nodes.until_erased();
+    assert!(stdout(&nodes.run("cluster health")).contains("is moving"));
 }
 
 #[test]

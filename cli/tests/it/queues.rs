@@ -68,7 +68,9 @@ fn offset_outside_the_log_is_reported_and_one_that_looks_like_a_time_is_rejected
         let output = cluster.cli(&Vec::from_iter(command.split(' ')));
         assert!(output.status.success() && stderr(&output).contains(note), "{command}: {output:?}");
     }
-    for queue in ["jobs", "early", "late"] {
+    let told = cluster.cli(&["consume", "--queue", "jobs"]);
+    assert_eq!((told.status.code(), &*told.stdout), (Some(1), &b"2\n3\n"[..]), "{told:?}");
+    for queue in ["early", "late"] {
         assert_eq!(consume(&cluster, queue, &[]), "2\n3\n", "{queue}");
     }
 }

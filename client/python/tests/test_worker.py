@@ -586,6 +586,29 @@ def test_worker_fails_when_its_queue_is_deleted(broker, client, name, caplog):
     assert logged(caplog, "is stopping: UNKNOWN_QUEUE") == 1
 
 
+def test_worker_is_told_once_of_deleted_jobs(broker, client, name):
+    def lose_job():
+        client.publish(name, "deleted")
+        cli(broker.servers, "topic", "trim", name, "--to", "end", "--yes")
+
+    client.declare_queue(name, name)
+    lose_job()
+    worker = hw.Worker(client, name)
+    worker.otherwise(lambda job: None)
+    with pytest.raises(hw.MissedEventsError) as missed:
+        worker.run()
+    assert missed.value.next_offsets == {0: 1}
+
+    lose_job()
+    reports = []
+    worker = hw.Worker(
+        client, name, on_missed_events=lambda it: (reports.append(it), worker.stop())
+    )
+    worker.otherwise(lambda job: None)
+    worker.run()
+    assert [it.next_offsets for it in reports] == [{0: 2}]
+
+
 def test_worker_that_cannot_start_logs_why(client, caplog):
     with pytest.raises(RuntimeError):
         asyncio.run(hw.AsyncWorker(client, "queue").run())

@@ -49,6 +49,7 @@ pub(super) struct Settings {
     pub(super) remaining: Option<u64>,
     pub(super) stops_when_empty: bool,
     pub(super) stall_timeout: Duration,
+    pub(super) on_deleted_events: Option<fn(&str, u32, i64)>,
 }
 
 /// A request from the application.
@@ -301,6 +302,7 @@ impl Driver {
         pulled_at: Instant,
         now: Instant,
     ) {
+        delivery.resets.iter().for_each(|reset| self.report_loss(reset));
         let duration = Duration::from_millis(delivery.lock_ms);
         let drain = match delivery.messages.is_empty() {
             true => Drain::Waiting(now + DRAIN_MAX),
@@ -323,6 +325,15 @@ impl Driver {
             self.drain = self.drain.max(Some(drain));
         }
         self.next_tick = self.next_tick.min(now + TICK);
+    }
+
+    fn report_loss(&self, &v1::QueueReset { partition, count, next_offset }: &v1::QueueReset) {
+        if let Some(report) = self.settings.on_deleted_events {
+            return report(&self.topic, partition, next_offset);
+        }
+        let refusal = Refusal::local(reason::EVENTS_MISSED, Code::DataLoss, "events are gone");
+        let queue = self.queue.clone();
+        self.emit(Some(Err(QueueError::Missed { queue, partition, count, next_offset, refusal })));
     }
 
     /// Returns how many more messages the application can take now.

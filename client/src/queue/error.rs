@@ -31,6 +31,24 @@ pub enum QueueError {
         /// The last error.
         last: Refusal,
     },
+    /// Events were deleted or lost before a worker finished them. One consumer of the queue gets this
+    /// error, and its stream continues.
+    #[error(
+        "partition {partition} of queue '{queue}' has lost {count} of its unfinished events, and continues at offset {next_offset}"
+    )]
+    #[non_exhaustive]
+    Missed {
+        /// The queue.
+        queue: String,
+        /// The partition.
+        partition: u32,
+        /// The number of events.
+        count: u64,
+        /// The first offset that the queue has not finished.
+        next_offset: i64,
+        /// Has the reason [`EVENTS_MISSED`](reason::EVENTS_MISSED).
+        refusal: Refusal,
+    },
     /// The queue or its topic was deleted, a permission was revoked, or the background task died.
     /// The stream ends.
     #[error("the consumer of queue '{queue}' stopped: {refusal}")]
@@ -53,7 +71,7 @@ impl QueueError {
     /// Returns whether polling the stream again, or subscribing again, may succeed.
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Stalled { .. } => true,
+            Self::Stalled { .. } | Self::Missed { .. } => true,
             Self::CannotSubscribe { refusal, .. } => refusal.is_retriable(),
             Self::Stopped { .. } | Self::NotSettled { .. } => false,
         }
@@ -74,6 +92,7 @@ impl QueueError {
         match self {
             Self::CannotSubscribe { refusal, .. }
             | Self::Stalled { last: refusal, .. }
+            | Self::Missed { refusal, .. }
             | Self::Stopped { refusal, .. }
             | Self::NotSettled { refusal } => refusal,
         }

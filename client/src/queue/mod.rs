@@ -92,6 +92,7 @@ impl Client {
                 remaining: None,
                 stops_when_empty: false,
                 stall_timeout: Duration::from_secs(30),
+                on_deleted_events: None,
             },
         }
     }
@@ -129,6 +130,13 @@ impl QueueConsumerBuilder {
     /// [`QueueError::Stalled`]. Default: 30 s.
     pub fn stall_timeout(mut self, time: Duration) -> Self {
         self.settings.stall_timeout = clamp_duration(time);
+        self
+    }
+
+    /// Sets a function that is called instead of yielding [`QueueError::Missed`]. Its arguments are the
+    /// topic, the partition and the offset at which the queue continues. It must not block.
+    pub fn on_deleted_events(mut self, report: fn(&str, u32, i64)) -> Self {
+        self.settings.on_deleted_events = Some(report);
         self
     }
 
@@ -170,7 +178,7 @@ impl QueueConsumerBuilder {
         let shared = &self.client.shared;
         let open = self.open_request(&queue);
         let (commands, commands_rx) = mpsc::unbounded_channel();
-        // Bounded by `in_flight_max`, and by one error for each stall timeout.
+        // Bounded by `in_flight_max`, and by one error for each stall timeout or loss.
         let (items_tx, items) = mpsc::unbounded_channel();
         let (accepted_tx, accepted) = oneshot::channel();
         let driver = Driver::new(&self.client, &queue, open, self.settings, items_tx, accepted_tx);

@@ -132,6 +132,7 @@ pub struct WorkerBuilder<S> {
     inbox: Option<Arc<dyn Inbox>>,
     breaker: Option<BreakerPolicy>,
     membership: Option<MembershipConfig>,
+    on_deleted_events: Option<fn(&str, u32, i64)>,
     handling_max: Duration,
     topic_wait: Duration,
     is_exactly_once: bool,
@@ -180,6 +181,7 @@ impl Client {
             inbox: None,
             breaker: Some(BreakerPolicy::default()),
             membership: None,
+            on_deleted_events: None,
             handling_max: HANDLING_MAX,
             topic_wait: TOPIC_WAIT,
             is_exactly_once: false,
@@ -347,6 +349,14 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     /// 30 s.
     pub fn topic_wait(mut self, time: Duration) -> Self {
         self.topic_wait = clamp_duration(time);
+        self
+    }
+
+    /// Sets a function that is called when a queue has lost unfinished events, instead of stopping the
+    /// worker with [`QueueError::Missed`](crate::queue::QueueError::Missed). Its arguments are the topic,
+    /// the partition and the offset at which the queue continues. For a group, use [`Self::membership`].
+    pub fn on_deleted_events(mut self, report: fn(&str, u32, i64)) -> Self {
+        self.on_deleted_events = Some(report);
         self
     }
 
@@ -526,7 +536,11 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     ) -> Result<Vec<JoinHandle<()>>, WorkerError> {
         let mut found = Vec::new();
         for queue in self.queues {
-            let consumer = self.client.queue(queue).name(&self.group).queue_wait(self.topic_wait);
+            let mut consumer =
+                self.client.queue(queue).name(&self.group).queue_wait(self.topic_wait);
+            if let Some(report) = self.on_deleted_events {
+                consumer = consumer.on_deleted_events(report);
+            }
             let queue = consumer.find_queue().await?;
             found.push((consumer.in_flight_max(self.concurrency), queue));
         }

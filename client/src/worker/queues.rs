@@ -68,6 +68,7 @@ impl<S: Send + Sync + 'static> QueueExecutor<S> {
             };
             match next {
                 Some(Ok(message)) => self.dispatch(message, &consumers[index]),
+                Some(Err(error @ QueueError::Missed { .. })) => runner.fail(error.into()),
                 Some(Err(error)) if error.is_retriable() => {
                     tracing::warn!(%error, "consumer error; continuing");
                 }

@@ -1,6 +1,6 @@
 // A worker's flow control: how many jobs it takes, when they start, and how it shuts down.
 import { setImmediate as nextIteration, setTimeout as sleep } from "node:timers/promises";
-import { HighwaterError, UnavailableError } from "./errors.ts";
+import { HighwaterError, type MissedEventsError, UnavailableError } from "./errors.ts";
 import { SettleAction } from "./generated/protocol.ts";
 import { toHealth, type WorkerHealth } from "./health.ts";
 import { Job } from "./job.ts";
@@ -33,6 +33,7 @@ interface Options {
   handle(job: Job): Promise<Outcome>;
   timeLimitMs(job: Job): number | undefined;
   onError(error: unknown, job?: Job): void;
+  onMissedEvents: ((error: MissedEventsError) => unknown) | undefined;
   /** Receives the error with which `run` will reject. */
   onFatal(error: unknown): void;
 }
@@ -202,7 +203,7 @@ export class Dispatcher {
     const count = this.#demand();
     if (this.#isStopping || count <= 0) return;
     const requestedAt = performance.now();
-    const { topic, messages, lockMs, mustDrain } = await this.#session.receive(
+    const { topic, messages, lockMs, mustDrain, missed } = await this.#session.receive(
       count,
       () => this.#locks.oldestLive !== undefined,
       this.#stopping.signal,
@@ -216,6 +217,10 @@ export class Dispatcher {
       lock,
       startBy,
     }));
+    if (missed) {
+      const report = this.#options.onMissedEvents ?? ((error) => this.#fail(error));
+      Promise.try(report, missed).catch((error: unknown) => this.#fail(error));
+    }
     if (mustDrain && received.length === 1) await this.#runAlone(required(received[0]));
     else this.#enqueue(received);
   }

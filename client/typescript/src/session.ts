@@ -2,7 +2,7 @@
 import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import type { CallOptions, Cluster, Endpoint } from "./cluster.ts";
-import { type HighwaterError, toError } from "./errors.ts";
+import { type HighwaterError, MissedEventsError, toError } from "./errors.ts";
 import { covers } from "./filters.ts";
 import type { Int64, QueueMessage, Settlement, SettlementFailure } from "./generated/protocol.ts";
 import { encodeRequest, type Init, required, toNumber } from "./wire.ts";
@@ -24,6 +24,7 @@ export interface Delivery {
   lockMs: number;
   /** Whether the only message has lost two workers, and must run alone. */
   mustDrain: boolean;
+  missed: MissedEventsError | undefined;
 }
 
 export class QueueSession {
@@ -122,16 +123,19 @@ export class QueueSession {
       countMax,
       waitMsMax: RECEIVE_WAIT_MS,
     };
-    const { topic, messages, lockMs } = await this.#cluster.call("QueueService/Receive", request, {
+    const response = await this.#cluster.call("QueueService/Receive", request, {
       ...this.#persistently(stopping),
       waitMs: RECEIVE_WAIT_MS,
       metadata: () => (isBusy() ? { "highwater-busy": "true" } : {}),
       onHeaders: (headers) => (mustDrain = headers["highwater-must-drain"] === "true"),
     });
     this.outage = undefined;
+    const { topic, messages, lockMs, resets } = response;
     this.#lastLockMs = toNumber(lockMs);
     this.lockMs = Math.max(this.lockMs, this.#lastLockMs);
-    return { topic, messages, lockMs: this.#lastLockMs, mustDrain };
+    const nextOffsets = new Map(resets.map((it) => [it.partition, toNumber(it.nextOffset)]));
+    const missed = nextOffsets.size > 0 ? new MissedEventsError(topic, nextOffsets) : undefined;
+    return { topic, messages, lockMs: this.#lastLockMs, mustDrain, missed };
   }
 
   async acknowledge(

@@ -3,7 +3,13 @@ import { types } from "node:util";
 import { checkInteger, checkKeys, checkText, messageOf, TIMER_MS_MAX } from "./checks.ts";
 import type { Client } from "./client.ts";
 import { Dispatcher } from "./dispatcher.ts";
-import { hasReason, HighwaterError, invalid, InvalidRequestError } from "./errors.ts";
+import {
+  hasReason,
+  HighwaterError,
+  invalid,
+  InvalidRequestError,
+  type MissedEventsError,
+} from "./errors.ts";
 import { type EventType, validate } from "./events.ts";
 import { SettleAction } from "./generated/protocol.ts";
 import { toHealth, type WorkerHealth } from "./health.ts";
@@ -42,6 +48,8 @@ export interface WorkerOptions {
   signals?: readonly NodeJS.Signals[];
   /** Receives the errors of jobs, lost locks, and the worker's own errors. Default: `console.error`. */
   onError?: (error: unknown, job?: Job) => void;
+  /** Is called if the queue has lost unfinished events. Default: `run` rejects with the error. */
+  onMissedEvents?: (error: MissedEventsError) => unknown;
 }
 
 interface Registration {
@@ -71,6 +79,7 @@ export class Worker {
       "shutdownTimeoutMs",
       "signals",
       "onError",
+      "onMissedEvents",
     ]);
     const { concurrency = 10, prefetch = 100, shutdownTimeoutMs = 25_000 } = options;
     checkInteger("concurrency", concurrency, 1, CONCURRENCY_MAX);
@@ -86,6 +95,7 @@ export class Worker {
       prefetch,
       shutdownTimeoutMs,
       onError,
+      onMissedEvents: options.onMissedEvents,
       onFatal: (error) => this.#report(error, undefined, ", the worker is stopping"),
       handle: (job) => this.#handle(job),
       timeLimitMs: (job) => this.#timeLimitMs(job),

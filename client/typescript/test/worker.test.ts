@@ -542,6 +542,26 @@ describe("worker", { concurrency: 6 }, () => {
     }
   });
 
+  test("a worker is told once of deleted jobs", async () => {
+    const trim = () => cli(broker.servers, ["topic", "trim", "trimmed", "--to", "end", "--yes"]);
+    await fillQueue(client, "trimmed", 1);
+    await trim();
+    const failing = newWorker("trimmed", { onError() {} }).otherwise(() => {});
+    await assert.rejects(failing.run(), { reason: "EVENTS_MISSED", nextOffsets: new Map([[0, 1]]) });
+
+    await client.publish("trimmed", { value: "deleted" });
+    await trim();
+    const offsets: unknown[] = [];
+    const worker: Worker = newWorker("trimmed", {
+      onMissedEvents(error) {
+        offsets.push(...error.nextOffsets);
+        void worker.stop();
+      },
+    });
+    await worker.otherwise(() => {}).run();
+    assert.deepEqual(offsets, [[0, 2]]);
+  });
+
   test("a worker fails when its queue is deleted", async () => {
     await fillQueue(client, "deleted", 1);
     const reasons: string[] = [];

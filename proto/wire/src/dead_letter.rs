@@ -14,6 +14,12 @@ pub const REASON: &str = "dead-letter-reason";
 pub const ATTEMPTS: &str = "dead-letter-attempts";
 /// The consumer group or queue that gave up on the event.
 pub const GROUP: &str = "dead-letter-group";
+/// What [`GROUP`] names, since a group and a queue may have the same name: [`BY_GROUP`] or [`BY_QUEUE`].
+pub const WRITER: &str = "dead-letter-writer";
+/// A value of [`WRITER`].
+pub const BY_GROUP: &str = "group";
+/// A value of [`WRITER`].
+pub const BY_QUEUE: &str = "queue";
 /// The event's original topic.
 pub const TOPIC: &str = "dead-letter-topic";
 /// The event's original partition.

@@ -133,8 +133,8 @@ pub const SUCCESSORS: u32 = 9;
 
 /// Topics can follow the cluster's default replication factor.
 pub const DEFAULT_REPLICAS: u32 = 10;
-/// Queues hold their unfinished messages by default. Share groups read only committed events, and
-/// keep those that use up their deliveries.
+/// Queues hold their unfinished messages by default, and tell a worker of those that are lost. Share
+/// groups read only committed events, and keep those that use up their deliveries.
 pub const SAFE_QUEUES: u32 = 10;
 /// All nodes accept cursors with a time of issue.
 pub const CURSOR_TIMES: u32 = 10;
@@ -144,3 +144,5 @@ pub const ERASING_TRIMS: u32 = 10;
 pub const SCHEDULE_IDS_BY_TOPIC: u32 = 10;
 /// Topics have the setting `cleanup.paused`, which a recovery of the metadata sets.
 pub const PAUSED_CLEANUP: u32 = 10;
+/// The metadata records the gaps that a restore or a mirror has copied.
+pub const COPIED_GAPS: u32 = 10;

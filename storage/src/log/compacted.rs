@@ -336,6 +336,11 @@ impl CompactedReader {
         self.shared.state().manifest.as_ref().map_or(0, |manifest| manifest.end.next_offset)
     }
 
+    /// Returns [`CompactedManifest::cleaned_to`], or 0 if nothing was compacted.
+    pub fn cleaned_to(&self) -> u64 {
+        self.shared.state().manifest.as_ref().map_or(0, |manifest| manifest.cleaned_to)
+    }
+
     /// Total size of all files.
     pub fn size_bytes(&self) -> u64 {
         self.shared.state().manifest.as_ref().map_or(0, CompactedManifest::bytes)

@@ -190,6 +190,7 @@ impl Metadata {
             Some(Command::SetClusterConfig(change)) => outcome(self.cluster_config.apply(change)),
             Some(Command::SetGroupConfig(change)) => self.set_group_config(change),
             Some(Command::RecordRecovery(record)) => self.record_recovery(record, command.time_ms),
+            Some(Command::RecordCopiedGap(gap)) => self.record_copied_gap(gap),
             Some(Command::SetReplicationRates(change)) => self.set_replication_rates(change),
             Some(Command::CreateQueue(create)) => self.create_queue(index, create),
             Some(Command::UpdateQueue(update)) => self.update_queue(update),
@@ -395,6 +396,14 @@ impl Metadata {
         } else if !self.deleted_topic_ids.contains_key(&delete.id) {
             return unknown_topic(&delete.name);
         }
+        MetadataOutcome::default()
+    }
+
+    fn record_copied_gap(&mut self, gap: &internal::RecordCopiedGap) -> MetadataOutcome {
+        if self.topics.locate(gap.group_id).is_none() {
+            return unknown_group(gap.group_id);
+        }
+        Arc::make_mut(&mut self.log_history).gap_copied(gap.group_id, gap.end_offset);
         MetadataOutcome::default()
     }
 

@@ -341,7 +341,8 @@ impl Controller {
             Err(_) => {
                 let known = previous.findings.iter();
                 findings.extend(known.filter(|it| Kind::of(it) == Kind::PendingSchedules).cloned());
-                findings.push(Kind::Unchecked.general("the source's schedules could not be read"));
+                let unread = Kind::Unchecked.general("the source's schedules could not be read");
+                findings.push(blocking_if(true, unread));
             }
         }
         self.round.take_if(|round| {

@@ -29,8 +29,9 @@ pub(super) fn schedule_findings(
             findings.push(with_count(finding, Some(count)));
         }
     }
-    if inventory.has_more_schedules {
-        findings.push(Kind::Unchecked.general("the source may have more pending schedules"));
+    if inventory.has_more_schedules && findings.is_empty() {
+        let text = "the source has too many pending schedules to tell whether any is for these topics; check that there, and fail over";
+        findings.push(Kind::PendingSchedules.general(text));
     }
     findings
 }

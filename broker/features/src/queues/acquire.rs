@@ -7,7 +7,7 @@ use bytes::Bytes;
 use highwater_wire::batch::{BatchHeader, BatchSubset, RecordView};
 
 use super::leader::Called;
-use super::machine::{Availability, Delivery, Next, Queue, Receipt, Worker};
+use super::machine::{Availability, Delivery, Loss, Next, Queue, Receipt, Worker};
 use super::partition::QueuePartition;
 use super::pending_locks::PendingLocks;
 use super::reader::{Reader, offset_of};
@@ -61,6 +61,7 @@ pub struct Acquired<T> {
     pub sequel: Sequel,
     /// Set if the messages must not be sent yet.
     pub pending: Option<PendingLocks>,
+    pub loss: Option<Loss>,
 }
 
 /// A locked message.
@@ -222,7 +223,7 @@ impl QueuePartition {
     ) -> Result<Acquired<Vec<Message>>, BrokerError> {
         let (content, acquired) =
             self.lock_ready(worker, demand, Content::Records(Vec::new())).await?;
-        let Acquired { messages: deliveries, lock, sequel, pending } = acquired;
+        let Acquired { messages: deliveries, lock, sequel, pending, loss } = acquired;
         let mut messages = Vec::with_capacity(deliveries.len());
         if let Content::Records(records) = content {
             let mut records = records.into_iter();
@@ -231,7 +232,7 @@ impl QueuePartition {
                 Some(Message { receipt, delivery_count: count, record })
             }));
         }
-        Ok(Acquired { messages, lock, sequel, pending })
+        Ok(Acquired { messages, lock, sequel, pending, loss })
     }
 
     /// Like [`Self::acquire`], but returns the stored batches. Unless `is_strict`, it exceeds
@@ -245,7 +246,7 @@ impl QueuePartition {
     ) -> Result<Acquired<Batches>, BrokerError> {
         let content = Content::Batches { batches: Vec::new(), is_strict };
         let (content, acquired) = self.lock_ready(worker, demand, content).await?;
-        let Acquired { messages: deliveries, lock, sequel, pending } = acquired;
+        let Acquired { messages: deliveries, lock, sequel, pending, loss } = acquired;
         let mut messages = Batches::default();
         for Delivery { receipt: Receipt { offset, .. }, count } in deliveries {
             match messages.ranges.last_mut() {
@@ -264,7 +265,7 @@ impl QueuePartition {
             Content::Subsets(records) => subsets(&records),
             Content::Records(_) => Vec::new(),
         };
-        Ok(Acquired { messages, lock, sequel, pending })
+        Ok(Acquired { messages, lock, sequel, pending, loss })
     }
 
     async fn lock_ready(
@@ -313,15 +314,15 @@ impl QueuePartition {
             let messages = queue.deliver(worker, &collected.offsets, sequel == Sequel::Alone);
             let is_storing = !worker.has_stream()
                 && messages.iter().any(|it| queue.is_storing_lock(it.receipt.offset));
-            (messages, queue.definition().settings.lock, is_storing)
+            (messages, queue.definition().settings.lock, is_storing, queue.report_loss(worker))
         };
-        let Called { value: (messages, lock, is_storing), awaited_entry } =
+        let Called { value: (messages, lock, is_storing, loss), awaited_entry } =
             self.leader.call(self.id, deliver).await?;
         let pending = is_storing.then(|| {
             let receipts = messages.iter().map(|delivery| delivery.receipt).collect();
             PendingLocks { partition: self.clone(), awaited_entry, receipts }
         });
-        Ok((collected.content, Acquired { messages, lock, sequel, pending }))
+        Ok((collected.content, Acquired { messages, lock, sequel, pending, loss }))
     }
 
     /// Fails with `NotCached` once the request has no time left. The messages remain ready.

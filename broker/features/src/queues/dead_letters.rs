@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use highwater_wire::batch::{BatchBuilder, BatchError, Compression, RecordView};
 use highwater_wire::dead_letter::{
-    ATTEMPTS, GROUP, LOST, OFFSET, OMITTED, PARTITION, PREFIX, REASON, TIMESTAMP, TOPIC,
+    ATTEMPTS, BY_QUEUE, GROUP, LOST, OFFSET, OMITTED, PARTITION, PREFIX, REASON, TIMESTAMP, TOPIC,
+    WRITER,
 };
 use highwater_wire::feature_level;
 use highwater_wire::queue::default_dead_letter_topic;
@@ -40,6 +41,7 @@ impl Origin<'_> {
     /// Returns the offset of a dead letter's original, if the letter is from this origin.
     pub(super) fn original_of(&self, letter: &RecordView) -> Option<u64> {
         let is_own = header(letter, GROUP)? == self.queue.name
+            && header(letter, WRITER).is_none_or(|writer| writer == BY_QUEUE)
             && header(letter, TOPIC)? == self.topic
             && header(letter, PARTITION)?.parse() == Ok(self.partition);
         header(letter, OFFSET)?.parse().ok().filter(|_| is_own)
@@ -51,6 +53,7 @@ impl Origin<'_> {
             (REASON, letter.reason.clone()),
             (ATTEMPTS, deliveries.clone()),
             (GROUP, self.queue.name.clone()),
+            (WRITER, BY_QUEUE.to_owned()),
             (TOPIC, self.topic.to_owned()),
             (PARTITION, self.partition.to_string()),
             (OFFSET, offset.clone()),
@@ -136,6 +139,7 @@ pub fn describe_letter(partition: u32, letter: &RecordView) -> v1::DeadLetter {
         reason: prefix(REASON, LISTED_REASON_BYTES),
         timestamp_ms: letter.timestamp_ms,
         value: None,
+        is_of_queue: header(letter, WRITER).map(|writer| writer == BY_QUEUE),
     }
 }
 

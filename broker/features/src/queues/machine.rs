@@ -20,6 +20,7 @@ mod invariants;
 mod isolate;
 mod keys;
 mod letter_index;
+mod losses;
 mod messages;
 mod mirrored;
 #[cfg(test)]
@@ -52,6 +53,7 @@ pub(super) use self::deliver::{Delivery, Next};
 pub(super) use self::exclude::SurveyRequest;
 use self::hand_off::HandOff;
 pub(super) use self::letter_index::LetterIndex;
+pub use self::losses::Loss;
 pub use self::messages::{
     Action, Availability, Disconnect, Holding, Outcome, Receipt, Selection, Settlement, Worker,
 };
@@ -94,6 +96,9 @@ pub(super) struct Definition {
 pub(super) struct Definitions {
     pub(super) metadata_index: u64,
     pub(super) feature_level: u32,
+    /// Whether the topic is a mirror's read-only copy.
+    pub(super) is_mirrored: bool,
+    pub(super) is_compacted: bool,
     pub(super) by_id: BTreeMap<QueueId, Definition>,
 }
 
@@ -152,6 +157,10 @@ struct Context {
     stores_locks: bool,
     /// Whether it has reached `feature_level::OUTAGES`.
     stores_outages: bool,
+    /// Whether workers are told of losses. A mirrored queue trails its source's deletions, so its
+    /// messages can expire although the source's workers have finished them.
+    reports_losses: bool,
+    is_compacted: bool,
     /// How much of the shared limit on unfinished messages the other queues use.
     unacked_elsewhere: u64,
     /// This queue's part of [`LOOK_AHEAD_MAX`], if it has order by key.
@@ -161,7 +170,10 @@ struct Context {
 }
 
 impl Context {
-    fn set_feature_level(&mut self, level: u32) {
+    fn configure(&mut self, definitions: &Definitions) {
+        let level = definitions.feature_level;
+        self.reports_losses = level >= feature_level::SAFE_QUEUES && !definitions.is_mirrored;
+        self.is_compacted = definitions.is_compacted;
         self.stores_locks = level >= feature_level::STORED_LOCKS;
         self.stores_outages = level >= feature_level::OUTAGES;
     }
@@ -202,7 +214,7 @@ impl Machine {
     ) -> Self {
         let hand_off = HandOff::after_takeover(stored.hand_off.is_some());
         let mut context = Context { takeover, now, log, ..Context::default() };
-        context.set_feature_level(definitions.feature_level);
+        context.configure(definitions);
         let (mut queues, mut deleted) = (BTreeMap::new(), Vec::new());
         for (id, state) in stored.by_id {
             let Some(definition) = definitions.by_id.get(&id) else {
@@ -230,7 +242,7 @@ impl Machine {
         start_offsets: &BTreeMap<QueueId, u64>,
     ) {
         self.metadata_index = definitions.metadata_index;
-        self.context.set_feature_level(definitions.feature_level);
+        self.context.configure(definitions);
         let deleted = self.queues.extract_if(.., |id, _| !definitions.by_id.contains_key(id));
         self.deleted.extend(deleted.map(|(id, _)| id));
         for (id, definition) in &definitions.by_id {

@@ -36,8 +36,8 @@ pub use self::letter_topic::{
     create_dead_letter_topic, dead_letter_replicas, dead_letter_topic_config,
 };
 pub use self::machine::{
-    Action, Availability, Disconnect, Holding, Outcome, Receipt, Selection, Settlement, Stall,
-    Worker,
+    Action, Availability, Disconnect, Holding, Loss, Outcome, Receipt, Selection, Settlement,
+    Stall, Worker,
 };
 pub use self::partition::QueuePartition;
 pub use self::pending_locks::PendingLocks;

@@ -131,7 +131,8 @@ impl Reader {
     /// Returns the offset below which a gap at `offset`, which was just read, may have had messages.
     pub(super) fn removed_end(&self, offset: u64) -> u64 {
         let loss_end = self.cached(offset).filter(|end| self.cache[end].is_loss);
-        loss_end.unwrap_or_else(|| if self.has_always_held { 0 } else { self.compacted_end() })
+        loss_end
+            .unwrap_or_else(|| if self.has_always_held { 0 } else { self.handle.cleaned_offset() })
     }
 
     fn clear(&mut self) {

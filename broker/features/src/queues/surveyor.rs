@@ -132,7 +132,7 @@ async fn examine(
 ) -> Result<Findings, BrokerError> {
     let Visible { entries, next_offset, .. } = read(leader, request).await?;
     let (start, reader) = (request.offsets.start, leader.new_reader());
-    let removed_end = if request.has_always_held { 0 } else { reader.compacted_end() };
+    let removed_end = if request.has_always_held { 0 } else { leader.handle.cleaned_offset() };
     let mut findings = Findings { end: start, removed_end, ..Findings::default() };
     let (mut bytes, mut yield_at) = (0, SLICE_BYTES);
     for entry in entries {

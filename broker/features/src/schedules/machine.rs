@@ -290,8 +290,12 @@ impl Machine {
         self.put(entry);
     }
 
-    /// Stores a schedule as failed. It keeps its record, so that a user can still retrieve it.
+    /// Stores a schedule as failed. It keeps its record, so that a user can still retrieve it, unless
+    /// the user has deleted its topic.
     fn fail(&mut self, mut entry: Entry, why: String) {
+        if self.topic_of(&entry).is_none() {
+            entry.schedule.record = None;
+        }
         self.output.counts.failed += 1;
         self.output.failure = Some((entry.schedule.topic.clone(), why.clone()));
         entry.schedule.set_state(ScheduleState::Failed);

@@ -223,7 +223,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "cluster.moves_max",
-        "Maximum concurrent moves of partitions that this node leads. Automatic balancing may add \
+        "Maximum concurrent copies for moves of partitions that this node leads. Automatic balancing may add \
          the same number again.",
     ),
     (

@@ -65,4 +65,9 @@ async fn grown_cluster_replicates_its_topics_and_stops_a_first_node_that_bootstr
     nodes.wait_until_blocked_by(0, &["has a member with its address and ID"]).await;
     let health = nodes.clients(0).cluster().check_health(v1::CheckHealthRequest::default()).await;
     assert!(format!("{:?}", health.unwrap().get_ref().problems).contains("add-node 1"));
+
+    nodes.stop(0).await;
+    nodes.config(0).node.seeds = nodes.config(1).node.seeds.clone();
+    nodes.run(0).await;
+    nodes.wait_until_blocked_by(0, &["has a member with its address and ID"]).await;
 }

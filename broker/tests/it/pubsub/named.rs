@@ -359,3 +359,36 @@ async fn both_kinds_of_stream_reject_a_filter_that_can_match_nothing() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn loss_is_reported_until_a_stream_that_got_it_ends_cleanly() {
+    let (broker, mut stub) = start_node(&[], &["deleted", "deleted"]).await;
+    let client = highwater_client::Client::connect(&broker.broker.client_addr().to_string()).await;
+    client.unwrap().admin().trim(TOPIC, 0, highwater_client::Start::Latest).await.unwrap();
+    let mut told = async || {
+        let mut subscriber = subscribe(&mut stub, 1).await;
+        let reading = async {
+            loop {
+                if let [reset] = subscriber.next().await.unwrap().unwrap().resets[..] {
+                    break reset.offset;
+                }
+            }
+        };
+        assert_eq!(soon("the reset", reading).await, 2);
+        subscriber
+    };
+    drop(told().await);
+    let mut subscriber = told().await;
+    subscriber.close_sending();
+    while subscriber.next().await.unwrap().is_some() {}
+
+    publish(&mut stub, TOPIC, vec![event(None, "kept")]).await;
+    let mut subscriber = subscribe(&mut stub, 1).await;
+    loop {
+        let response = subscriber.next().await.unwrap().unwrap();
+        assert_eq!(response.resets, []);
+        if !response.deliveries.is_empty() {
+            break;
+        }
+    }
+}

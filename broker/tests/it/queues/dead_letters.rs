@@ -113,6 +113,17 @@ async fn late_acknowledgement_closes_the_letter() {
     assert_eq!(it.waiting().await, [0]);
 }
 
+/// Publishes the first letter again as 0.6.0 wrote it, which did not say who gave up.
+async fn add_old_letter(it: &Fixture) {
+    let clients = it.broker.clients();
+    let page = clients.fetch(DEAD_LETTERS, 0, At::Offset(0)).await.unwrap();
+    let v1::FetchedRecord { value, mut headers, .. } = page.records[0].clone();
+    headers.retain(|header| header.key != "dead-letter-writer");
+    let records = vec![v1::Record { value, headers, ..Default::default() }];
+    let request = v1::ProduceRequest { topic: DEAD_LETTERS.into(), records, ..Default::default() };
+    clients.producer().produce(request).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn redrive_of_a_group_reaches_no_queue_and_other_groups_only_with_consent() {
     let it = Fixture::start(1).await;
@@ -123,9 +134,11 @@ async fn redrive_of_a_group_reaches_no_queue_and_other_groups_only_with_consent(
         let commit = v1::CommitOffsetsRequest { group: group.into(), offsets };
         clients.groups().commit_offsets(commit).await.unwrap();
     }
-    let step = it.admin.redrive(Letters::of_group(QUEUE)).await.unwrap();
+    add_old_letter(&it).await;
+    let letter = || Letters::of_group(QUEUE).range(0, 1..2);
+    let step = it.admin.redrive(letter()).await.unwrap();
     assert_eq!((step.republished, step.rejected), (0, 1), "{step:?}");
-    let step = it.admin.redrive(Letters::of_group(QUEUE).republish(true)).await.unwrap();
+    let step = it.admin.redrive(letter().republish(true)).await.unwrap();
     assert_eq!(step.republished, 1);
     clients.publish(TOPIC, 0, &["next"]).await;
     assert_eq!(it.queue.take(1).await[0].record.as_ref().unwrap().offset, 2);
@@ -137,12 +150,14 @@ async fn letter_of_a_queue_cannot_be_dismissed_as_a_groups() {
     let step = it.admin.dismiss(Letters::of_group(QUEUE)).await.unwrap();
     assert_eq!((step.dismissed, step.rejected), (0, 1));
 
-    // A group of the same name has read that event, so the letter may be its own.
+    // A group of the same name has read that event, so an old letter may be its own.
+    add_old_letter(&it).await;
     let offsets =
         vec![v1::CommittedOffset { topic: TOPIC.into(), offset: 1, ..Default::default() }];
     let commit = v1::CommitOffsetsRequest { group: QUEUE.into(), offsets };
     it.broker.clients().groups().commit_offsets(commit).await.unwrap();
-    assert_eq!(it.admin.dead_letters(Letters::of_group(QUEUE)).await.unwrap().letters.len(), 1);
+    let letters = it.admin.dead_letters(Letters::of_group(QUEUE)).await.unwrap().letters;
+    assert_eq!(Vec::from_iter(letters.iter().map(|letter| letter.offset)), [1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

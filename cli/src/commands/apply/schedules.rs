@@ -9,7 +9,7 @@ use super::dry_run::Checks;
 use crate::commands::Session;
 use crate::commands::schedule::list_recurring;
 use crate::failure::Failure;
-use crate::manifest::{Manifest, matches_any};
+use crate::manifest::{Manifest, ScheduleEntry, matches_any};
 use crate::output::notice;
 use crate::plan::{Action, EventChange, Step};
 
@@ -50,7 +50,7 @@ pub(super) async fn plan(
         let (context, topic) = (manifest.context(&what), &entry.topic);
         let new = entry.to_schedule(id).map_err(|why| Failure::usage(why).context(&context))?;
         for other in undeclared.iter().filter(|other| current.is_none() && other.id() == id) {
-            check_namesake(manifest, &what, topic, other)?;
+            check_namesake(manifest, &what, entry, other)?;
         }
         let producer = producer(session, client, topic);
         let planned = producer.plan_recurring(new.clone());
@@ -83,22 +83,24 @@ pub(super) async fn plan(
     Ok(steps)
 }
 
-/// Handles an undeclared schedule that has the ID of a new one. If the files manage its topic, the
-/// user has changed the entry's `topic`, and both would publish. Otherwise it is another team's.
+/// Handles an undeclared schedule that has the ID of a new one. The user may have changed the entry's
+/// `topic`, and both would publish. An explicit `id` states that they are different schedules.
 fn check_namesake(
     manifest: &Manifest,
     what: &str,
-    topic: &str,
+    entry: &ScheduleEntry,
     other: &Schedule,
 ) -> Result<(), Failure> {
-    let (id, other) = (other.id(), other.topic());
-    if !manifest.topics.contains_key(other) {
+    let (id, other, topic) = (other.id(), other.topic(), &entry.topic);
+    if entry.id.is_some() {
         notice(&format!("note: topic '{other}' has a schedule '{id}' too, which keeps running"));
         return Ok(());
     }
     Err(Failure::usage(format!("its topic is '{other}', and cannot be changed to '{topic}'"))
         .context(&manifest.key_context(what, "topic"))
-        .hint("cancel it with 'broker-cli schedule cancel' first, or declare both"))
+        .hint(format!(
+            "to move it, first cancel it with 'broker-cli schedule cancel'; to have one in each topic, add 'id: {id}' to this entry"
+        )))
 }
 
 /// Finds out whether `new` has another event than `current`, whatever their rules are.

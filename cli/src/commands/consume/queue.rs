@@ -148,9 +148,13 @@ impl Printer<'_> {
             quiet_on_broken_pipe(stdout.flush().await)?;
             self.settle_batch();
             for error in errors {
-                match self.consume.follow && error.is_retriable() {
-                    true => notice(&error.to_string()),
-                    false => return Err(error.into()),
+                match error {
+                    QueueError::Missed { .. } => {
+                        notice(&format!("warning: {error}"));
+                        super::note_missed_events();
+                    }
+                    _ if self.consume.follow && error.is_retriable() => notice(&error.to_string()),
+                    _ => return Err(error.into()),
                 }
             }
         }

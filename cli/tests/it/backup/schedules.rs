@@ -119,9 +119,10 @@ fn topics_may_use_the_same_id_in_files() {
         format!("topics: {{{topic}: {{}}}}\nschedules: {{nightly: {{topic: {topic}, every: 1d}}}}")
     };
     assert_exit(&apply(&cluster, &team("billing")), 0, "");
-    assert_exit(&apply(&cluster, &team("mail")), 0, "'billing' has a schedule 'nightly' too");
-    let moved = team("audit").replace("topics: {", "topics: {mail: {}, ");
-    assert_exit(&apply(&cluster, &moved), 2, "its topic is 'mail'");
+    assert_exit(&apply(&cluster, &team("mail")), 2, "its topic is 'billing'");
+    let second = team("mail").replace("every", "id: nightly, every");
+    assert_exit(&apply(&cluster, &second), 0, "'billing' has a schedule 'nightly' too");
+    assert_exit(&apply(&cluster, &team("billing")), 0, "");
     let twice = "schedules: {a: {topic: mail, every: 1d}, b: {topic: mail, id: a, every: 2d}}";
     assert_exit(&apply(&cluster, twice), 2, "the same topic and ID");
 

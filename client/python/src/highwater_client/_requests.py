@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 
 from . import _proto as pb
-from ._errors import HighwaterError, UnavailableError
+from ._errors import HighwaterError, MissedEventsError, UnavailableError, missed_events
 from ._filters import covers
 from ._jobs import Job, Lock, Outcome
 from ._time import to_seconds
@@ -85,10 +85,12 @@ class QueueRequests:
         self.queue, self.lock_s = queue, to_seconds("lock", queue.settings["lock"])
         self._filter = queue.settings.get("filter", "")
 
-    def receive(self, count: int, *, is_busy: bool) -> tuple[list[Job], bool]:
-        """Returns up to `count` jobs, and whether the only one must run alone.
+    def receive(
+        self, count: int, *, is_busy: bool
+    ) -> tuple[list[Job], bool, MissedEventsError | None]:
+        """Returns up to `count` jobs, whether the only one must run alone, and the queue's losses.
 
-        Only a broker before 0.6.0 demands that of a busy worker.
+        Only a broker before 0.6.0 demands that a busy worker runs a job alone.
         """
         request = pb.QueueServiceReceiveRequest(
             queue=self.queue.name,
@@ -104,7 +106,9 @@ class QueueRequests:
         self.outage = None
         now, topic, lock_s = time.monotonic(), response.topic, response.lock_ms / 1000
         jobs = [Job(topic, it, Lock(it.receipt, now, lock_s)) for it in response.messages]
-        return jobs, bool(jobs) and ("highwater-must-drain", "true") in call.initial_metadata()
+        must_run_alone = bool(jobs) and ("highwater-must-drain", "true") in call.initial_metadata()
+        next_offsets = {it.partition: it.next_offset for it in response.resets}
+        return jobs, must_run_alone, missed_events(topic, next_offsets) if next_offsets else None
 
     def settle(
         self, outcomes: Mapping[Lock, Outcome], timeout_s: float = ATTEMPT_TIMEOUT_S

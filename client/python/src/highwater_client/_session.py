@@ -21,7 +21,7 @@ from queue import Empty, SimpleQueue
 
 from . import _proto as pb
 from . import _signals
-from ._errors import HighwaterError, UnavailableError
+from ._errors import HighwaterError, MissedEventsError, UnavailableError
 from ._health import State, WorkerHealth, to_health
 from ._jobs import Job, Lock, Outcome
 from ._requests import QueueRequests, first_retriable
@@ -65,10 +65,11 @@ class Session:
         prefetch: int,
         shutdown_timeout_s: float,
         start: Callable[[Job], None],
+        on_missed_events: Callable[[MissedEventsError], object] | None,
     ):
         """`start` must not block, and must lead to one call of `finish`."""
         self._requests, self._concurrency, self._start = requests, concurrency, start
-        self._shutdown_timeout_s = shutdown_timeout_s
+        self._shutdown_timeout_s, self._on_missed_events = shutdown_timeout_s, on_missed_events
 
         self._mutex = threading.Lock()
         self._has_room = threading.Condition(self._mutex)
@@ -330,13 +331,15 @@ class Session:
                 self._advance()
                 return
             is_busy = any(it.is_live for it in self._held)
-        jobs, must_run_alone = self._requests.receive(count, is_busy=is_busy)
+        jobs, must_run_alone, missed = self._requests.receive(count, is_busy=is_busy)
         with self._mutex:
             if must_run_alone:
                 self._suspect = jobs[-1]._lock
             self._held.update((job._lock, None) for job in jobs)
             self._waiting.extend(jobs)
             self._advance()
+        if missed:
+            (self._on_missed_events or self._fail)(missed)
 
     def _settle(self) -> None:
         with self._mutex:

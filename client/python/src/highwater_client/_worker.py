@@ -17,6 +17,7 @@ from . import _middleware, _patching, _signals, _trace
 from . import _proto as pb
 from ._async_client import AsyncClient
 from ._client import Client
+from ._errors import MissedEventsError
 from ._events import adapter, check_type_name, type_name
 from ._health import WorkerHealth, to_health
 from ._jobs import Job, Outcome, Postpone, Reject, Retry, unwrap_group
@@ -58,6 +59,7 @@ class _BaseWorker(ABC):
         prefetch: int = 100,
         shutdown_timeout: Duration = 25,
         time_limit: Duration | None = None,
+        on_missed_events: Callable[[MissedEventsError], object] | None = None,
     ):
         """Creates a worker, which can run once.
 
@@ -67,6 +69,8 @@ class _BaseWorker(ABC):
             shutdown_timeout: How long a stopping worker waits for its handlers.
             time_limit: How long a handler may run before its job fails. An async handler is then
                 cancelled. A thread cannot be, and keeps its slot until it returns.
+            on_missed_events: A plain function that is called if the queue has lost unfinished
+                events. Without one, `run` raises that error.
         """
         for name, count, least in ("concurrency", concurrency, 1), ("prefetch", prefetch, 0):
             if not isinstance(count, int) or not least <= count <= _JOBS_MAX:
@@ -75,7 +79,9 @@ class _BaseWorker(ABC):
         timeout_s = to_seconds("shutdown_timeout", shutdown_timeout)
         self._time_limit_s = _to_time_limit_s(time_limit)
         self._requests = QueueRequests(transport, queue)
-        self._session = Session(self._requests, concurrency, prefetch, timeout_s, self._start)
+        self._session = Session(
+            self._requests, concurrency, prefetch, timeout_s, self._start, on_missed_events
+        )
         self._pool = Pool("highwater-handler", concurrency)
         self._handlers: dict[str | None, _Handler] = {}
         self._unhandled = _Handler(

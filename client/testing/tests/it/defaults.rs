@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use highwater_client::dead_letters::Letters;
-use highwater_client::queue::NewQueue;
+use highwater_client::queue::{NewQueue, QueueError};
+use highwater_client::worker::{Outcome, Unhandled};
 use highwater_client::{Client, NewTopic, Record, reason};
 use highwater_testing::{Broker, soon, until};
 
@@ -150,6 +151,75 @@ async fn stopped_group_keeps_its_offsets_and_is_told_what_it_has_missed() {
     let missed = soon("the error", events.next()).await.unwrap().unwrap_err();
     assert_eq!(missed.reason(), reason::EVENTS_MISSED);
     assert_eq!(soon("an event", events.next()).await.unwrap().unwrap().offset, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queue_is_told_once_what_it_has_missed() {
+    let (broker, client) = start().await;
+    broker.create_topic("orders", 1).await;
+    broker.create_queue_with(NewQueue::new("mail", "orders").setting("retention", "topic")).await;
+    publish(&client, "orders", 2).await;
+    pass_a_month(&broker, &client).await;
+    until("the deletion", async || log_start(&client, "orders").await == 2).await;
+    broker.kill(0).await;
+    broker.start_node(0).await;
+
+    let mut messages = client.queue("mail").subscribe().await.unwrap();
+    let missed = soon("the error", messages.next()).await.unwrap().unwrap_err();
+    assert!(matches!(missed, QueueError::Missed { count: 2, next_offset: 2, .. }), "{missed}");
+    assert_eq!(missed.reason(), reason::EVENTS_MISSED);
+    messages.close().await.unwrap();
+
+    publish(&client, "orders", 1).await;
+    let mut messages = client.queue("mail").subscribe().await.unwrap();
+    assert_eq!(soon("an event", messages.next()).await.unwrap().unwrap().offset, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queue_that_follows_compaction_is_told_of_no_loss() {
+    let (broker, client) = start().await;
+    broker.create(NewTopic::new("prices").partitions(1).config("cleanup.policy", "compact")).await;
+    until("compaction", async || {
+        publish(&client, "prices", 2).await;
+        broker.advance(MONTH);
+        broker.records("prices").await[0].offset > 0
+    })
+    .await;
+    broker.create_queue_with(NewQueue::new("cache", "prices").setting("retention", "topic")).await;
+    for _ in 0..2 {
+        let mut messages = client.queue("cache").until_empty().subscribe().await.unwrap();
+        while let Some(message) = messages.next().await {
+            message.unwrap().ack().await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_and_queue_of_one_name_keep_their_own_letters() {
+    #[derive(serde::Serialize, serde::Deserialize, highwater_client::event::Event)]
+    #[event(name = "order.shipped")]
+    struct Shipped {}
+
+    let (broker, client) = start().await;
+    broker.create_topic("orders", 1).await;
+    broker.create_queue_with(NewQueue::new("mail", "orders")).await;
+    publish(&client, "orders", 2).await;
+    let mut messages = client.queue("mail").limit(2).subscribe().await.unwrap();
+    messages.next().await.unwrap().unwrap().reject("no mailbox").await.unwrap();
+    messages.next().await.unwrap().unwrap().ack().await.unwrap();
+    broker.expect_queue_finished("mail").await;
+    let worker = client.worker::<()>("mail", ()).topic("orders").unhandled(Unhandled::DeadLetter);
+    let _worker = worker.on(async |_: Shipped, _| Outcome::Done).start().await.unwrap();
+    let admin = client.admin();
+    until("the group's commit", async || {
+        admin.group_offsets("mail").await.unwrap().iter().any(|it| it.offset == 2)
+    })
+    .await;
+
+    assert_eq!(admin.dismiss(Letters::of_group("mail")).await.unwrap().dismissed, 2);
+    assert_eq!(admin.dismiss(Letters::of_queue("mail")).await.unwrap().dismissed, 1);
+    pass_a_month(&broker, &client).await;
+    until("the deletion", async || log_start(&client, "mail.dead-letter").await == 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

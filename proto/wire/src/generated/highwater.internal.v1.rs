@@ -1463,6 +1463,16 @@ pub struct RecordRecovery {
     #[prost(bool, tag = "5")]
     pub has_all_gaps: bool,
 }
+/// A gap that a salvage has left in the partition from which this one was copied.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordCopiedGap {
+    /// The partition's Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group_id: u64,
+    /// The offset after the gap.
+    #[prost(int64, tag = "2")]
+    pub end_offset: i64,
+}
 /// The history in a metadata snapshot.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LogHistoryImage {
@@ -1478,6 +1488,9 @@ pub struct LogHistoryImage {
     /// Like `producer_id_floors`, but for every topic.
     #[prost(int64, tag = "3")]
     pub producer_id_floor: i64,
+    /// By Raft group: the offset after the last copied gap.
+    #[prost(btree_map = "uint64, int64", tag = "4")]
+    pub copied_gap_ends: ::prost::alloc::collections::BTreeMap<u64, i64>,
 }
 /// The leader epochs above which topics start, in a metadata snapshot.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2422,6 +2435,10 @@ pub struct GetCopiesResponse {
     /// Authorization was on when this node last had the cluster's metadata.
     #[prost(bool, tag = "5")]
     pub has_authorization: bool,
+    /// The node has a copy, but not the metadata that says of which partition. It also sets
+    /// `awaits_replacement`.
+    #[prost(bool, tag = "6")]
+    pub lacks_metadata: bool,
 }
 /// A point in the history of a node's data directory (ADR 129).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3891,7 +3908,7 @@ pub struct MetadataCommand {
     /// The command type.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 80, 81, 45, 60, 70, 71, 72, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 110, 140"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 80, 81, 45, 60, 70, 71, 72, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 110, 140, 141"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -4020,6 +4037,9 @@ pub mod metadata_command {
         /// Makes the replication factor of the topic with this name a user's choice. Feature level 10.
         #[prost(string, tag = "140")]
         ConfirmReplicas(::prost::alloc::string::String),
+        /// Records a salvage's gap that a restore or a mirror has copied. Feature level 10.
+        #[prost(message, tag = "141")]
+        RecordCopiedGap(super::RecordCopiedGap),
     }
 }
 /// Identifies a command across retries.
@@ -4859,6 +4879,9 @@ pub struct ReadCompactedResponse {
     /// At least one byte.
     #[prost(bytes = "bytes", tag = "1")]
     pub data: ::prost::bytes::Bytes,
+    /// The first of the sender's files, which a trim replaces. Absent before version 0.7.0.
+    #[prost(uint64, optional, tag = "2")]
+    pub first_file: ::core::option::Option<u64>,
 }
 /// Batches that the sender has authorized.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4961,6 +4984,10 @@ pub struct QueueChange {
     /// How many of `expired` count as `gaps` or `filtered` instead.
     #[prost(uint64, tag = "17")]
     pub expired_excluded: u64,
+    /// How many lost messages a worker has been told of. Only if it is present must workers be told of
+    /// this change's losses. Needs feature level 10.
+    #[prost(uint64, optional, tag = "18")]
+    pub reported: ::core::option::Option<u64>,
 }
 /// Messages with equal locks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5177,6 +5204,9 @@ pub struct QueueStateImage {
     /// Whether the queue has held its unfinished messages ever since its start or its last seek.
     #[prost(bool, tag = "19")]
     pub has_always_held: bool,
+    /// The number of lost messages that no worker has been told of.
+    #[prost(uint64, tag = "20")]
+    pub unreported: u64,
 }
 /// How a queue affects the deletion of its topic's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -186,7 +186,7 @@ pub struct SubscribeResponse {
     /// The receipts whose locks were lost, settled or not. Their events may be delivered again.
     #[prost(string, repeated, tag = "4")]
     pub lost: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For an unnamed stream: where reading continues at another offset, after retention or a recovery.
+    /// Where reading continues after events that are gone. One stream of a named subscription is told.
     #[prost(message, repeated, tag = "5")]
     pub resets: ::prost::alloc::vec::Vec<Position>,
     /// Only in the first response: the settings that apply, without `start`. A node before version

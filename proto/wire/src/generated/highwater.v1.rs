@@ -4090,6 +4090,23 @@ pub struct WorkDelivery {
     /// worker should then pull nothing until it holds nothing, for at most 1 s.
     #[prost(bool, tag = "3")]
     pub must_drain: bool,
+    /// The losses that no worker has been told of, possibly without messages. They are repeated if the
+    /// stream breaks before the worker has settled anything in their partitions.
+    #[prost(message, repeated, tag = "4")]
+    pub resets: ::prost::alloc::vec::Vec<QueueReset>,
+}
+/// Messages that were deleted or lost before a worker finished them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueReset {
+    /// Their partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// Their number.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// The first offset that the queue has not finished.
+    #[prost(int64, tag = "3")]
+    pub next_offset: i64,
 }
 /// The outcome of a WorkSettle.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4141,6 +4158,9 @@ pub struct QueueServiceReceiveResponse {
     /// The duration of their locks.
     #[prost(uint64, tag = "4")]
     pub lock_ms: u64,
+    /// The losses that no worker has been told of, possibly without messages.
+    #[prost(message, repeated, tag = "5")]
+    pub resets: ::prost::alloc::vec::Vec<QueueReset>,
 }
 /// Settles or extends messages.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5111,6 +5131,9 @@ pub struct DeadLetter {
     /// With `with_values`: its value, if it has one.
     #[prost(message, optional, tag = "10")]
     pub value: ::core::option::Option<ValuePreview>,
+    /// Whether `group` names a queue. Absent if a version before 0.7.0 wrote the letter.
+    #[prost(bool, optional, tag = "11")]
+    pub is_of_queue: ::core::option::Option<bool>,
 }
 /// What to do with dead letters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

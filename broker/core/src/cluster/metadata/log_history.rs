@@ -25,6 +25,8 @@ pub struct LogHistory {
     /// Producers with lower ids may have lost their state.
     floors: BTreeMap<String, i64>,
     global_floor: i64,
+    /// The offset after the last gap that a restore or a mirror has copied into a partition.
+    copied_gap_ends: BTreeMap<GroupId, i64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +81,17 @@ impl LogHistory {
         (gaps, later.all(|recovery| recovery.has_all_gaps))
     }
 
+    /// Returns the offset after a partition's last gap, whichever cluster's salvage has left it.
+    pub fn gap_end(&self, raft_group: GroupId) -> Option<i64> {
+        let own = self.gaps_since(raft_group, 0).0.into_iter().map(|gap| gap.end);
+        own.chain(self.copied_gap_ends.get(&raft_group).copied()).max()
+    }
+
+    pub(crate) fn gap_copied(&mut self, raft_group: GroupId, end_offset: i64) {
+        let end = self.copied_gap_ends.entry(raft_group).or_default();
+        *end = end_offset.max(*end);
+    }
+
     /// Whether both histories contain the same recoveries.
     pub fn has_same_recoveries(&self, other: &Self) -> bool {
         self.recoveries == other.recoveries
@@ -97,6 +110,7 @@ impl LogHistory {
     ) {
         for raft_group in raft_groups {
             self.recoveries.remove(&raft_group);
+            self.copied_gap_ends.remove(&raft_group);
         }
         self.raise_floor(topic, next_producer_id);
     }
@@ -153,6 +167,7 @@ impl LogHistory {
             recoveries: recoveries.collect(),
             producer_id_floors: self.floors.clone(),
             producer_id_floor: self.global_floor,
+            copied_gap_ends: self.copied_gap_ends.clone(),
         })
     }
 
@@ -168,7 +183,12 @@ impl LogHistory {
                 has_all_gaps,
             });
         }
-        Self { recoveries, floors: image.producer_id_floors, global_floor: image.producer_id_floor }
+        Self {
+            recoveries,
+            floors: image.producer_id_floors,
+            global_floor: image.producer_id_floor,
+            copied_gap_ends: image.copied_gap_ends,
+        }
     }
 }
 

@@ -407,7 +407,7 @@ impl Subject for Clients {
             Command::SetGroupConfig(_) => "groups configured",
             Command::SetClusterConfig(_) => "cluster settings changed",
             Command::ForgetTopics(_) => "tombstones expired",
-            Command::RecordRecovery(_) => "recoveries recorded",
+            Command::RecordRecovery(_) | Command::RecordCopiedGap(_) => "recoveries recorded",
             Command::SetReplicationRates(_) => "replication rates changed",
             Command::CreateMirror(_) | Command::ChangeMirror(_) | Command::FailMirroredTopic(_) => {
                 "mirror changed"

@@ -25,10 +25,11 @@ impl Node {
         self.inner.claim.reason().map_or(Ok(()), |why| Err(BrokerError::NotReady { why }))
     }
 
-    /// Accepts the claim in `request`, if this node has bootstrapped by itself and is still alone.
+    /// Accepts the claim in `request`, if this node is its cluster's only member. Seeds that it has
+    /// got since its bootstrap change nothing.
     pub(in crate::cluster) fn receive_claim(&self, request: &GetFoundingStateRequest) {
         let metadata = self.metadata();
-        let is_alone = self.inner.config.seeds.is_empty() && metadata.nodes.len() == 1;
+        let is_alone = metadata.nodes.len() == 1;
         let is_foreign =
             !request.cluster_id.is_empty() && request.cluster_id != metadata.cluster_id;
         if is_alone && is_foreign && request.claimed_node_id == self.id() {

@@ -22,6 +22,10 @@ const REMOVED_NODES_MAX: usize = 100;
 impl Node {
     /// Returns a human-readable warning for each foreign cluster at a former address of this one.
     pub fn other_clusters(&self) -> Vec<String> {
+        if self.check_unclaimed().is_err() {
+            // This node is the stray one, and its seeds are the real cluster.
+            return Vec::new();
+        }
         let describe = |(address, cluster): (&String, &String)| {
             format!(
                 "another cluster, {cluster}, is running at {address}, a former address of this cluster: stop the broker there, or restart it with this cluster's --seeds and an empty data directory; clients that use its address write to the other cluster"

@@ -449,6 +449,20 @@ impl Node {
             internal::RecordRecovery { group_id, leader_epoch, end_offset, gaps, has_all_gaps };
         self.propose_command(command(Command::RecordRecovery(record))).await.map(drop)
     }
+
+    /// Records a salvage's gap that a restore or a mirror copies, so that health can name the groups
+    /// that will pass it.
+    pub async fn record_copied_gap(
+        &self,
+        group_id: GroupId,
+        end_offset: i64,
+    ) -> Result<(), BrokerError> {
+        if self.metadata().feature_level < feature_level::COPIED_GAPS {
+            return Ok(());
+        }
+        let gap = internal::RecordCopiedGap { group_id, end_offset };
+        self.propose_command(command(Command::RecordCopiedGap(gap))).await.map(drop)
+    }
 }
 
 /// Returns how many partitions to add to reach `requested`. Fails if the topic already has more.
@@ -469,6 +483,7 @@ pub(super) fn needed_level(command: &Command) -> u32 {
         Command::NodeStarted(started) if started.is_restored => feature_level::RUNS,
         Command::CreateTopic(it) if it.follows_default_replicas => feature_level::DEFAULT_REPLICAS,
         Command::ConfirmReplicas(_) => feature_level::DEFAULT_REPLICAS,
+        Command::RecordCopiedGap(_) => feature_level::COPIED_GAPS,
         Command::CreateTopic(_)
         | Command::UpdateTopic(_)
         | Command::DeleteTopic(_)

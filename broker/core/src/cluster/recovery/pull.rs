@@ -4,13 +4,12 @@
 //! installs the result. A failed transfer is not retried, because the leader sends a newer
 //! snapshot.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use highwater_storage::{CompactedReceiver, StagedCompaction};
 use highwater_wire::internal::{ReadCompactedRequest, ReadCompactedResponse};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use super::Repairs;
 use crate::cluster::NodeId;
@@ -25,24 +24,17 @@ const PULLS_MAX: usize = 4;
 impl Repairs<'_> {
     /// Runs requested transfers until the node stops.
     pub(crate) async fn pull_loop(self, mut transfers: mpsc::UnboundedReceiver<SegmentTransfer>) {
-        let slots = Arc::new(Semaphore::new(PULLS_MAX));
-        let mut pulls = FuturesUnordered::new();
-        loop {
-            tokio::select! {
-                () = self.node.inner.cancel.cancelled() => return,
-                pull = transfers.recv() => match pull {
-                    Some(pull) => pulls.push(self.pull(pull, &slots)),
-                    None => return,
-                },
-                Some(()) = pulls.next() => {}
-            }
-        }
+        let running = &AtomicUsize::new(0);
+        let requests = futures::stream::poll_fn(|context| transfers.poll_recv(context));
+        let pulls = requests.for_each_concurrent(PULLS_MAX, |it| self.pull(it, running));
+        self.node.inner.cancel.run_until_cancelled(pulls.boxed()).await;
     }
 
-    async fn pull(self, pull: SegmentTransfer, slots: &Semaphore) {
-        let SegmentTransfer { group, from_node, receiver, done } = pull;
-        let Ok(_slot) = slots.acquire().await else { return };
-        done(self.receive(group, from_node, receiver, slots).await);
+    async fn pull(self, transfer: SegmentTransfer, running: &AtomicUsize) {
+        let SegmentTransfer { group, from_node, receiver, done } = transfer;
+        running.fetch_add(1, Ordering::Relaxed);
+        done(self.receive(group, from_node, receiver, running).await);
+        running.fetch_sub(1, Ordering::Relaxed);
     }
 
     async fn receive(
@@ -50,27 +42,26 @@ impl Repairs<'_> {
         group_id: u64,
         from_node: NodeId,
         mut receiver: CompactedReceiver,
-        slots: &Semaphore,
+        running: &AtomicUsize,
     ) -> Result<StagedCompaction, String> {
+        let first = receiver.wanted().map(|wanted| wanted.file);
         while let Some(wanted) = receiver.wanted() {
-            let address = self
-                .node
-                .shared_view()
-                .nodes
-                .get(&from_node)
-                .map(|node| node.internal_address.clone());
-            let address =
-                address.ok_or_else(|| format!("the address of node {from_node} is unknown"))?;
+            let unknown = || format!("the address of node {from_node} is unknown");
+            let address = self.node.other_nodes().remove(&from_node).ok_or_else(unknown)?;
             let request = ReadCompactedRequest {
                 group_id,
                 file: wanted.file,
                 from: wanted.from,
                 bytes_max: wanted.bytes.min(CHUNK_BYTES),
             };
-            let transfers = || PULLS_MAX - slots.available_permits();
+            let transfers = || running.load(Ordering::Relaxed);
             self.node.pace_transfer(group_id, from_node, request.bytes_max, transfers).await;
             let response = self.node.inner.deps.calls.read_compacted(&address, request).await;
-            let data = response.map_err(|error| error.to_string())?.data;
+            let ReadCompactedResponse { data, first_file } =
+                response.map_err(|it| it.to_string())?;
+            if first_file.is_some() && first_file != first {
+                return Err("the received files may have events that a trim has erased".to_owned());
+            }
             let written =
                 self.node.run_blocking(move || receiver.take(&data).map(|()| receiver)).await;
             receiver = written.map_err(|error| error.to_string())?;
@@ -85,22 +76,20 @@ impl Repairs<'_> {
     ) -> Result<ReadCompactedResponse, BrokerError> {
         let not_ready = |why: String| BrokerError::NotReady { why };
         let group = request.group_id;
-        let handle =
-            self.node.engine().get(group).ok_or_else(|| {
-                not_ready(format!("no replica of group {group} is in service here"))
-            })?;
+        let absent = || not_ready(format!("no replica of group {group} is in service here"));
+        let handle = self.node.engine().get(group).ok_or_else(absent)?;
         let bytes_max = request.bytes_max.min(CHUNK_BYTES);
         let data = handle.read_compacted(request.file, request.from, bytes_max)?;
         let replaced_error =
             || not_ready(format!("file {} of group {group} was replaced", request.file));
         let data = data.ok_or_else(replaced_error)?;
         let now = self.node.inner.deps.clock.monotonic();
-        *handle.shared.compacted_fetched_at.lock() = Some(now);
+        handle.record_transfer(now);
         let segments =
-            handle.shared.reader.compacted.manifest().into_iter().flat_map(|it| it.segments);
-        let earlier: u64 =
-            segments.take_while(|it| it.file != request.file).map(|it| it.bytes).sum();
+            handle.shared.reader.compacted.manifest().map_or(Vec::new(), |it| it.segments);
+        let earlier = segments.iter().take_while(|it| it.file != request.file);
+        let earlier: u64 = earlier.map(|it| it.bytes).sum();
         self.node.inner.moves.record_copy(group, earlier + request.from + data.len() as u64, now);
-        Ok(ReadCompactedResponse { data })
+        Ok(ReadCompactedResponse { data, first_file: segments.first().map(|it| it.file) })
     }
 }

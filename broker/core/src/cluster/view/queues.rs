@@ -222,6 +222,16 @@ pub struct QueueCatalog {
     letter_writers: SharedMap<String, usize>,
 }
 
+impl crate::cluster::SharedView {
+    /// Returns the queues that write their dead letters to `topic`, unless their own topic is deleted.
+    pub fn letter_queues(&self, topic: &str) -> Vec<Arc<QueueView>> {
+        let writes_here = |queue: &&Arc<QueueView>| {
+            queue.settings.dead_letter_target() == Some(topic) && self.topic_of(queue).is_some()
+        };
+        self.queues.values().filter(writes_here).cloned().collect()
+    }
+}
+
 impl TopicView {
     /// Whether its name or its settings make it a dead-letter topic, which any group may write to.
     pub fn has_group_letters(&self) -> bool {

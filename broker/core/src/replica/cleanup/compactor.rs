@@ -14,7 +14,7 @@
 //! A pass also stops before the first message that a queue holds (`queue_holds.rs`).
 //!
 //! No pass replaces files while another replica is fetching them, or a transfer that takes longer
-//! than the interval between passes would never end.
+//! than the interval between passes would never end. Only an erasure may restart a transfer.
 //!
 //! If the disk has no room for a whole copy, the pass installs its result one segment at a time.
 //!
@@ -33,7 +33,7 @@ use highwater_wire::batch::{BatchView, CompactRecord};
 use tokio::sync::oneshot;
 
 use super::cleaner::{Cleaner, offset_of};
-use super::compaction_policy::{CompactionTriggers, SettingsSource, receive};
+use super::compaction_policy::{CompactionTriggers, GainMin, SettingsSource, receive};
 use super::copier::{Copier, STEP_BYTES, for_each_entry, log_replaced, throttle_if_compressed};
 use super::key_map::KeyMap;
 use super::pass::{PassError, PassStats};
@@ -63,6 +63,8 @@ const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const REMOVAL_POLLS_MAX: u32 = 50;
 /// How long after its last request a transfer keeps the files. The receiver then needs the log.
 const TRANSFER_HOLD: Duration = Duration::from_secs(30);
+/// A transfer that has run for longer might never end if each sweep could start it again.
+const INTERRUPTIBLE_TRANSFER_MAX: Duration = Duration::from_secs(90);
 /// The space that an entry takes in addition to its payload.
 const FRAME_HEADER_BYTES: u64 = 80;
 
@@ -88,6 +90,18 @@ impl PartitionHandle {
     pub fn superseding_end_offset(&self) -> u64 {
         let compacted_to = self.shared.reader.compacted.end_offset();
         compacted_to.max(self.shared.superseding_end.load(Ordering::Acquire))
+    }
+
+    /// Records that another replica has fetched part of a compacted segment.
+    pub(crate) fn record_transfer(&self, now: Duration) {
+        let since = now.saturating_sub(self.running_transfer(now).unwrap_or_default());
+        *self.shared.transfer.lock() = Some(since..now);
+    }
+
+    /// Returns for how long other replicas have been fetching the compacted segments, if they still are.
+    fn running_transfer(&self, now: Duration) -> Option<Duration> {
+        let transfer = self.shared.transfer.lock().clone()?;
+        (now < transfer.end + TRANSFER_HOLD).then(|| now.saturating_sub(transfer.start))
     }
 
     pub(crate) fn set_compaction_triggers(&self, triggers: CompactionTriggers) {
@@ -166,7 +180,7 @@ impl Compactor<'_> {
         let was_compacted = reader.compacted.end_offset() > 0;
         if !(settings.compact || was_compacted || triggers.erases)
             || replica.quarantined().is_some()
-            || self.is_being_fetched(replica)
+            || self.yields_to_transfer(replica, triggers)
         {
             return Ok(());
         }
@@ -205,10 +219,16 @@ impl Compactor<'_> {
         }
     }
 
-    fn is_being_fetched(&self, replica: &PartitionHandle) -> bool {
-        let fetched_at = *replica.shared.compacted_fetched_at.lock();
-        fetched_at.is_some_and(|at| self.config.clock.monotonic() < at + TRANSFER_HOLD)
-            && !self.config.disk.is_nearly_full()
+    fn yields_to_transfer(&self, replica: &PartitionHandle, triggers: CompactionTriggers) -> bool {
+        let Some(transfer) = replica.running_transfer(self.config.clock.monotonic()) else {
+            return false;
+        };
+        // Trims of a large compacted part are rare, but schedules are cancelled all the time.
+        let is_urgent = triggers.erases
+            || (triggers.gain_min == Some(GainMin::AnyRecord)
+                && transfer < INTERRUPTIBLE_TRANSFER_MAX)
+            || self.config.disk.is_nearly_full();
+        !is_urgent
     }
 
     /// Returns the offset at which a pass must stop, or `None` if that is unknown or its settings are
@@ -281,7 +301,7 @@ impl Compactor<'_> {
         let is_held = replica.replica_view().has_queues
             && self.confirmed_limit(replica, plan).is_none_or(|it| it < plan.last_offset());
         if is_held
-            || self.is_being_fetched(replica)
+            || self.yields_to_transfer(replica, plan.triggers)
             || *replica.shared.settings.lock() != *plan.settings
         {
             return Err(PassError::Outdated);
@@ -397,6 +417,7 @@ pub(crate) struct CompactionPlan<'a> {
     /// Segments of the log that may be compacted.
     sealed: &'a [SegmentInfo],
     settings: &'a PartitionSettings,
+    triggers: CompactionTriggers,
     /// Whether the pass drops superseded records, and not only deleted ones.
     compacts: bool,
     /// The current end of the compacted part.
@@ -452,6 +473,7 @@ impl<'a> CompactionPlan<'a> {
         let plan = Self {
             sealed,
             settings,
+            triggers,
             compacts,
             end_offset,
             cleaned_to,

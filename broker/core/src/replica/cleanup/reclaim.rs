@@ -183,7 +183,11 @@ impl Sweep<'_, '_> {
         if active.is_some_and(|active| active.base_offset < view.stable_offset) {
             self.seal(replica);
         }
-        let always = CompactionTriggers { dirty_ratio_min: 0.0, ..CompactionTriggers::default() };
+        let always = CompactionTriggers {
+            dirty_ratio_min: 0.0,
+            gain_min: Some(gain_min),
+            ..CompactionTriggers::default()
+        };
         self.compactor.compact_if_due(replica, always)
     }
 

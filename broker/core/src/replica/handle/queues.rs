@@ -45,6 +45,13 @@ impl PartitionHandle {
         self.shared.reader.compacted.end_offset()
     }
 
+    /// Returns the offset below which compaction may have removed superseded records. The erasure of
+    /// trimmed records also makes a compacted part, but removes no others.
+    #[doc(hidden)]
+    pub fn cleaned_offset(&self) -> u64 {
+        self.shared.reader.compacted.cleaned_to()
+    }
+
     #[doc(hidden)]
     pub fn replica_view(&self) -> ReplicaView {
         *self.shared.view.borrow()

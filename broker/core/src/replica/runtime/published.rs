@@ -40,8 +40,8 @@ pub struct SharedState {
     pub(crate) compaction_triggers: RankedLock<Mutex<CompactionTriggers>>,
     /// The greatest offset up to which a stepwise compaction has read keys since the replica opened.
     pub(crate) superseding_end: AtomicU64,
-    /// The monotonic time at which another replica last fetched part of a compacted segment.
-    pub(crate) compacted_fetched_at: Mutex<Option<std::time::Duration>>,
+    /// The monotonic times of the first and the last request of the latest transfer of compacted segments.
+    pub(crate) transfer: Mutex<Option<std::ops::Range<std::time::Duration>>>,
     /// No file holds a record below this offset, as far as this run knows.
     pub(crate) erased_to: AtomicU64,
     /// The first offset from which the log yields its recent idempotency keys, as of the last

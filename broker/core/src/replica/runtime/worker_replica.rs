@@ -59,7 +59,7 @@ impl Replica {
             settings: RankedLock::new(Rank::Leaf, Mutex::new(settings)),
             compaction_triggers: RankedLock::new(Rank::Leaf, Mutex::default()),
             superseding_end: AtomicU64::new(0),
-            compacted_fetched_at: Mutex::default(),
+            transfer: Mutex::default(),
             erased_to: AtomicU64::new(0),
             waiting_letters_from: AtomicU64::new(0),
             recent_keys_from: AtomicU64::new(u64::MAX),

@@ -62,7 +62,7 @@ pub mod limits {
 pub(crate) const QUEUES_BYTES_MAX: usize = {
     use limits::*;
     let message = 43 + 52 + WORKER_NAME_BYTES_MAX + 1 + 8;
-    let queue = 260 + 9 * (LETTERS_PER_INTENT_MAX + 2 * REDRIVEN_RANGES_MAX);
+    let queue = 272 + 9 * (LETTERS_PER_INTENT_MAX + 2 * REDRIVEN_RANGES_MAX);
     UNFINISHED_MAX * message + REASONS_BYTES_MAX + QUEUES_MAX * queue + HAND_OFF_BYTES_MAX
 };
 
@@ -149,6 +149,8 @@ pub struct QueueState {
     pub expired_end_offset: u64,
     /// The number of finished offsets of this generation that compaction had removed.
     pub compacted: u64,
+    /// How many of the expired and compacted offsets no worker has been told of.
+    pub unreported: u64,
     pub locks: StoredLocks,
     pub dead_lettered: u64,
     pub dropped: u64,
@@ -255,6 +257,7 @@ impl QueueState {
         self.unhandled = [change.dead_lettered, change.dropped, change.purged, change.gaps]
             .into_iter()
             .fold(self.unhandled.saturating_sub(reopened), u64::saturating_add);
+        let expired_before = self.expired;
         for range in OffsetSet::decode(&change.expired) {
             self.expired_end_offset = self.expired_end_offset.max(range.end);
             self.expired = self.expired.saturating_add(self.unfinished(range.clone()).len());
@@ -275,6 +278,10 @@ impl QueueState {
         OffsetSet::decode(&change.unlocked).for_each(|range| self.locks.remove(range));
         self.locks.insert(&change.locked);
         self.compacted = self.compacted.saturating_add(change.compacted);
+        if let Some(reported) = change.reported {
+            let lost = self.expired.saturating_sub(expired_before).saturating_add(change.compacted);
+            self.unreported = self.unreported.saturating_add(lost).saturating_sub(reported);
+        }
     }
 
     fn seek(&mut self, offset: u64) {
@@ -338,6 +345,7 @@ impl QueueState {
             redriven: self.redriven.clone(),
             locked: self.locks.to_proto(),
             compacted: self.compacted,
+            unreported: self.unreported,
         }
     }
 
@@ -360,6 +368,7 @@ impl QueueState {
             route: image.route.clone(),
             redriven: image.redriven.clone(),
             compacted: image.compacted,
+            unreported: image.unreported,
             ..Self::default()
         };
         image.failed.iter().for_each(|message| state.set_failed(message.clone()));
@@ -395,6 +404,7 @@ mod tests {
                     unlocked,
                     locked,
                     compacted,
+                    reported: compacted.checked_sub(3),
                     purged: compacted,
                     filtered: compacted,
                     seek_offset,

@@ -8,6 +8,7 @@ use futures::future::join_all;
 
 use super::Step;
 use super::destination::Destination;
+use crate::cluster::GroupId;
 use crate::error::BrokerError;
 use crate::replica::{AppendResults, AppendSet, MaySync};
 
@@ -20,6 +21,8 @@ pub(super) struct AppendUnit {
     /// By the tag of their writes.
     partitions: Vec<PendingWrites>,
     writes: usize,
+    /// The Raft group and the end offset of each salvage's gap among the writes.
+    pub(super) gaps: Vec<(GroupId, u64)>,
 }
 
 struct PendingWrites {
@@ -52,6 +55,7 @@ impl AppendUnit {
     ) {
         debug_assert!(!step.writes.is_empty(), "only a write can confirm a partition's step");
         let (outstanding, trim_to) = (step.writes.len(), step.trim_to);
+        self.gaps.extend(step.gap_end.map(|end| (destination.handle.group(), end)));
         for write in step.writes {
             self.set.push_mirrored(self.partitions.len(), &destination.handle, write);
         }

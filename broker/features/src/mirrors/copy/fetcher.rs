@@ -279,6 +279,7 @@ impl Fetcher {
     }
 
     fn append(&self, unit: AppendUnit, permits: [OwnedSemaphorePermit; 2]) {
+        unit.gaps.iter().for_each(|(group, end)| self.context.copier.host.record_gap(*group, *end));
         let committed = unit.submit();
         self.context.copier.host.spawn(Box::pin(async move {
             committed.await;

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 
 use super::{Copier, LedPartition};
 use crate::cluster::topic_config::TopicConfig;
-use crate::cluster::{MirrorState, Node, NodeId, SharedView};
+use crate::cluster::{GroupId, MirrorState, Node, NodeId, SharedView};
 use crate::env::Tasks;
 use crate::error::BrokerError;
 use crate::replica::PartitionHandle;
@@ -26,6 +26,9 @@ pub(in crate::mirrors) trait Host: Debug + Send + Sync {
 
     /// Starts a task, which is cancelled when the node stops.
     fn spawn(&self, task: BoxFuture<'static, ()>);
+
+    /// Starts recording in the metadata that a partition has a salvage's gap before `end_offset`.
+    fn record_gap(&self, group: GroupId, end_offset: u64);
 
     /// Runs `work` on a thread that may decompress batches. `Ok` means that it has completed.
     async fn run_decoding(
@@ -56,6 +59,16 @@ impl Host for NodeHost {
                 () = task => {}
             }
         });
+    }
+
+    fn record_gap(&self, group: GroupId, end_offset: u64) {
+        let (node, mut backoff) = (self.node.clone(), super::BACKOFF);
+        self.spawn(Box::pin(async move {
+            let record = || node.record_copied_gap(group, end_offset.cast_signed());
+            while record().await.is_err_and(|error| error.is_retriable()) {
+                tokio::time::sleep(backoff.next_delay()).await;
+            }
+        }));
     }
 
     async fn run_decoding(

@@ -86,6 +86,8 @@ pub struct Step {
     pub writes: Vec<MirrorAppend>,
     /// The new log start, to be set once `writes` are committed.
     pub trim_to: Option<u64>,
+    /// The offset after the last gap among `writes` that a salvage has left.
+    pub gap_end: Option<u64>,
 }
 
 /// Whether the source's log is known to contain the copy. Nothing is appended until it is.
@@ -461,6 +463,7 @@ impl PartitionCopy {
                 // A marker has only the last of the lost offsets.
                 self.write_gaps(reached, batch::gap, step);
                 self.write_gaps(offsets.end, batch::loss, step);
+                step.gap_end = Some(offsets.end);
             } else if records.is_some() {
                 self.write_gaps(offsets.start, batch::gap, step);
                 step.writes.push(self.write(records));

@@ -117,6 +117,11 @@ impl Host for SimulatedHost {
         });
     }
 
+    /// The simulated source has no such gaps.
+    fn record_gap(&self, group: crate::cluster::GroupId, _end_offset: u64) {
+        unreachable!("a gap in group {group}");
+    }
+
     async fn run_decoding(
         &self,
         _mirror: &str,

@@ -60,6 +60,7 @@ impl Queue {
         let reserved = self.renew_reservation();
         self.writing = std::mem::take(&mut self.pending);
         let mut change = self.writing.to_proto();
+        change.reported = self.reported_with(&change);
         self.write_locks(&mut change);
         change.locked.extend(reserved);
         change
@@ -159,6 +160,7 @@ impl Queue {
             self.reservation.deadline(),
             self.next_relay_step_at(),
             self.next_pass_at(),
+            self.next_survey_at(),
         ];
         deadlines.into_iter().flatten().min()
     }

@@ -30,6 +30,8 @@ pub(super) struct Changes {
     pub(super) released: OffsetSet,
     pub(super) compacted: u64,
     pub(super) gaps: u64,
+    /// How many lost messages a worker has been told of.
+    pub(super) reported: u64,
     /// The finished offsets that the survey has excluded, and how many of them are in `expired`.
     pub(super) excluded: Tally,
     pub(super) expired_excluded: u64,

@@ -53,6 +53,7 @@ impl Queue {
                 }
             }
         }
+        self.end_report(worker, how);
         if how == Disconnect::Broken {
             self.detect_outage(worker);
         }

@@ -24,6 +24,9 @@ const IDLE_PASS_INTERVAL: Duration = Duration::from_millis(100);
 /// A queue without a filter needs the survey only for its counts, so it leaves this many offsets to
 /// the next report. Workers that keep up then cause no second read.
 const UNFILTERED_LAG_MAX: u64 = 10_000;
+/// It does so only for this long after a request, because retention may then delete the markers
+/// before any worker passes them.
+const UNFILTERED_LAG_TIME: Duration = Duration::from_secs(1);
 /// A survey is far ahead of the deliveries beyond this many offsets.
 const FAR_AHEAD_OFFSETS: u64 = 100_000;
 
@@ -118,8 +121,14 @@ impl Queue {
 
     /// Returns whether the survey should continue although no request waits for it.
     pub(in crate::queues) fn wants_survey(&mut self) -> bool {
-        (self.has_filter() || self.survey_lag() > UNFILTERED_LAG_MAX)
-            && self.survey_request().is_some()
+        let lag_max = if self.next_survey_at().is_some() { UNFILTERED_LAG_MAX } else { 0 };
+        (self.has_filter() || self.survey_lag() > lag_max) && self.survey_request().is_some()
+    }
+
+    /// Returns when the survey stops leaving its lag to the workers, if it still does.
+    pub(super) fn next_survey_at(&self) -> Option<Duration> {
+        let at = self.requested_at? + UNFILTERED_LAG_TIME;
+        (at > self.now() && self.survey_lag() > 0).then_some(at)
     }
 
     /// Returns whether the survey continues within `offsets`, where no delivery needs it yet.

@@ -119,6 +119,8 @@ pub(in crate::queues) struct Queue {
     pub(super) next_orphan: Option<Duration>,
     /// The worker whose stream broke last, and when.
     pub(super) last_break: Option<(Worker, Duration)>,
+    /// The worker that has been told of this many lost messages, and has not confirmed that.
+    pub(super) report: Option<(Worker, u64)>,
     pub(super) grace: Grace,
     pub(super) keys: Keys,
     /// With order by key: the messages whose keys are not known yet.
@@ -166,6 +168,7 @@ impl Queue {
             next_timer: None,
             next_orphan: None,
             last_break: None,
+            report: None,
             grace: Grace::default(),
             keys: Keys::default(),
             unscanned: OffsetSet::default(),

@@ -41,6 +41,7 @@ impl Queue {
         let receipts = settlements.iter().flat_map(|settlement| {
             settlement.receipts.iter().map(|receipt| (&settlement.action, *receipt))
         });
+        self.confirm_report(worker);
         let held = self.locks.len();
         let outcomes = receipts.map(|(action, it)| self.settle_one(worker, action, it)).collect();
         if self.stores_locks_of(worker) && self.locks.len() < held {

@@ -69,7 +69,7 @@ impl DeadLetterService {
         let expire =
             |it: &v1::Partition| Some(returned.expire(it.partition, offset_range(it)?.start));
         // The deleted letters of a queue cannot be told from those of a group.
-        let expired = match self.queues_of(&topic.name).is_empty() {
+        let expired = match self.node.shared_view().letter_queues(&topic.name).is_empty() {
             true => partitions.iter().filter_map(expire).sum(),
             false => 0,
         };

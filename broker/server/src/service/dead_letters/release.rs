@@ -48,7 +48,7 @@ impl DeadLetterService {
         let Some((topic, partition, _)) = view.topics.locate(raft_group) else {
             return Ok(offsets.start);
         };
-        let queues = self.queues_of(&topic.name);
+        let queues = view.letter_queues(&topic.name);
         let (start_offset, mut end_offset) = (offsets.start, offsets.end);
         if topic.has_group_letters() || queues.is_empty() {
             let closed = self.closed_for_groups(topic, &[(partition, offsets)]).await?;

@@ -12,7 +12,7 @@ use highwater_wire::v1::{self, position::At};
 use parking_lot::Mutex;
 
 use super::{DeadLetterService, LOOKUP_CONCURRENCY, PAGE_LETTERS, ReturnedLetters};
-use crate::cluster::{GroupId, QueueView, TopicView};
+use crate::cluster::{GroupId, TopicView};
 use crate::groups::ReturnedOffsets;
 use crate::queues::{describe_letter, record_view};
 use crate::service::CallError;
@@ -24,19 +24,28 @@ pub(super) struct Writers(BTreeMap<String, Writer>);
 #[derive(Clone, PartialEq)]
 struct Writer {
     topic: String,
-    /// The committed offsets in `topic` of the group with the queue's name, by partition. That
-    /// group writes the same headers, so the letters of the events that it has passed count as its.
+    /// The committed offsets in `topic` of the group with the queue's name, by partition. A letter from
+    /// before 0.7.0 does not say which of them wrote it, and counts as the group's if that has passed it.
     group_offsets: BTreeMap<u32, i64>,
 }
 
 impl Writers {
+    /// Returns the queue that has the name and the topic in a letter's headers.
+    fn named_by(&self, letter: &v1::DeadLetter) -> Option<&Writer> {
+        self.0.get(&letter.group).filter(|queue| queue.topic == letter.original_topic)
+    }
+
     pub(super) fn wrote(&self, letter: &v1::DeadLetter) -> bool {
-        self.0.get(&letter.group).is_some_and(|queue| {
+        self.named_by(letter).is_some_and(|queue| {
             let is_passed = |original: v1::QueueOffset| {
                 queue.group_offsets.get(&original.partition) > Some(&original.offset)
             };
-            queue.topic == letter.original_topic && !letter.original.is_some_and(is_passed)
+            letter.is_of_queue.unwrap_or_else(|| !letter.original.is_some_and(is_passed))
         })
+    }
+
+    fn queues(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.0.iter().map(|(name, queue)| (name, &queue.topic))
     }
 }
 
@@ -47,12 +56,28 @@ pub(super) type Scans = Mutex<HashMap<GroupId, Arc<tokio::sync::Mutex<Scan>>>>;
 #[derive(Default)]
 pub(super) struct Scan {
     writers: Writers,
+    /// Whether a letter's writer was told from a group's offsets.
+    has_old_letters: bool,
     recovery_epoch: u64,
     end: i64,
     closed: ReturnedOffsets,
 }
 
 impl Scan {
+    fn holds_for(&self, writers: &Writers) -> bool {
+        match self.has_old_letters {
+            true => self.writers == *writers,
+            false => self.writers.queues().eq(writers.queues()),
+        }
+    }
+
+    /// Returns whether a letter is a group's.
+    fn examine(&mut self, letter: &v1::DeadLetter) -> bool {
+        self.has_old_letters |=
+            letter.is_of_queue.is_none() && self.writers.named_by(letter).is_some();
+        !self.writers.wrote(letter)
+    }
+
     fn advance(&mut self, end: i64, group_letters: impl Iterator<Item = i64>) {
         for offset in group_letters {
             self.closed.insert(self.end..offset);
@@ -70,17 +95,9 @@ impl Scan {
 }
 
 impl DeadLetterService {
-    /// Returns the queues that write to `topic`, except those that have lost their own topic.
-    pub(super) fn queues_of(&self, topic: &str) -> Vec<Arc<QueueView>> {
-        let view = self.node.shared_view();
-        let writes_here = |queue: &&Arc<QueueView>| {
-            queue.settings.dead_letter_target() == Some(topic) && view.topic_of(queue).is_some()
-        };
-        view.queues.values().filter(writes_here).cloned().collect()
-    }
-
     pub(super) async fn writers(&self, topic: &str) -> Result<Writers, CallError> {
-        let writers = stream::iter(self.queues_of(topic)).map(|queue| async move {
+        let queues = self.node.shared_view().letter_queues(topic);
+        let writers = stream::iter(queues).map(|queue| async move {
             let offsets = self.committed_offsets(&queue.name).await?;
             let offsets = offsets.iter().filter(|it| it.topic == queue.topic);
             let group_offsets = offsets.map(|it| (it.partition, it.offset)).collect();
@@ -107,9 +124,10 @@ impl DeadLetterService {
             let recovery_epoch = view.log_history.recovery_epoch(placement.group);
             let scan = Arc::clone(self.scans.lock().entry(placement.group).or_default());
             let mut scan = scan.lock().await;
-            if scan.writers != writers || scan.recovery_epoch != recovery_epoch {
-                *scan = Scan { writers: writers.clone(), recovery_epoch, ..Scan::default() };
+            if !scan.holds_for(&writers) || scan.recovery_epoch != recovery_epoch {
+                *scan = Scan { recovery_epoch, ..Scan::default() };
             }
+            scan.writers.clone_from(&writers);
             scan.start_at(log.start);
             self.extend_scan(&mut scan, topic, *partition, log.end).await?;
             scan.closed.ranges().for_each(|offsets| closed.insert(*partition, offsets));
@@ -139,7 +157,7 @@ impl DeadLetterService {
                 Ok(page) => {
                     let letters = page.records.into_iter().map(record_view);
                     let letters = letters.map(|letter| describe_letter(partition, &letter));
-                    let of_groups = Vec::from_iter(letters.filter(|it| !scan.writers.wrote(it)));
+                    let of_groups = Vec::from_iter(letters.filter(|it| scan.examine(it)));
                     scan.advance(page.next_offset, of_groups.iter().map(|it| it.offset));
                 }
                 Err(error) => scan.start_at(error.log_start_above(scan.end).ok_or(error)?),

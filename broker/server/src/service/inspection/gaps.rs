@@ -18,12 +18,7 @@ impl InspectionService {
     pub(super) async fn gap_findings(&self, principal: &Principal) -> Vec<Finding> {
         let view = self.node.shared_view();
         let topics = view.topics.values().filter_map(|topic| {
-            let end = |(partition, group)| {
-                Some((
-                    partition,
-                    view.log_history.gaps_since(group, 0).0.iter().map(|it| it.end).max()?,
-                ))
-            };
+            let end = |(partition, group)| Some((partition, view.log_history.gap_end(group)?));
             let ends: GapEnds =
                 (0..).zip(topic.partitions.iter().map(|it| it.group)).filter_map(end).collect();
             (!ends.is_empty()).then(|| (topic.name.clone(), ends))

@@ -242,7 +242,6 @@ impl InspectionService {
             let text = format!("{pending} will fail");
             let finding = Finding::new(Kind::PendingSchedules, Resource::Topic(name), text);
             preview.losses.push(finding.count(schedules).command("schedule list --topic="));
-            preview.notes.push("the schedules' events stay stored until a day after they fail; 'broker-cli schedule cancel --topic' erases them".to_owned());
         }
         for subject in ["key", "value"].map(|part| format!("{name}-{part}")) {
             if subjects.as_ref().is_some_and(|it| it.contains(&subject))

@@ -69,6 +69,9 @@ impl ProduceService {
                 format!("the batches end at offset {batches_end}, after {to}"),
             ));
         }
+        if let Some((_, gap)) = batches.iter().rfind(|(batch, _)| batch::is_loss(batch)) {
+            self.node.record_copied_gap(handle.group(), gap.last_offset() + 1).await?;
+        }
         let bytes = batches.iter().map(|(batch, _)| batch.len()).sum();
         let _permit = in_flight.acquire(bytes).await;
         let mut restore = PartitionRestore { handle: &handle, end, pending: Vec::new() };

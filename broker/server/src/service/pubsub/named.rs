@@ -17,7 +17,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use highwater_wire::internal::link_request::Message as Request;
 use highwater_wire::internal::{LinkRequest, SubscriberState};
-use highwater_wire::pubsub::v1::{Open, Outcome, Settlement, SubscribeResponse};
+use highwater_wire::pubsub::v1::{Open, Outcome, Position, Settlement, SubscribeResponse};
 use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1;
 use highwater_wire::v1::work_response::Message as Response;
@@ -221,7 +221,7 @@ impl NamedStream {
     /// Returns the next response. Hold the reservation until it is sent.
     pub(crate) fn next_response(&mut self) -> Option<(SubscribeResponse, Reservation)> {
         let now = self.time.now();
-        let Output { messages, settled, lost, memory } = self.machine.take_output(now)?;
+        let Output { messages, settled, lost, resets, memory } = self.machine.take_output(now)?;
         if !messages.is_empty() {
             let bytes = payload_bytes(&messages) as u64;
             let debt = self.service.quotas.overdraw(&self.principal, Limit::ConsumeBytes, bytes);
@@ -238,6 +238,7 @@ impl NamedStream {
         let mut response = SubscribeResponse::default();
         response.deliveries.extend(messages.into_iter().map(to_delivery));
         (response.settled, response.lost) = (settled, lost);
+        response.resets.extend(resets.iter().map(|it| Position::new(it.partition, it.next_offset)));
         Some((response, memory))
     }
 

@@ -14,7 +14,7 @@ use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::cluster::QueueView;
 use crate::error::BrokerError;
 use crate::queues::{Demand, Holding, Message, PendingLocks, Sequel, Supply, Worker};
-use crate::service::{FaultPoint, memory_bytes};
+use crate::service::{FaultPoint, memory_bytes, wire_offset};
 
 const WAIT_MS_MAX: usize = 60_000;
 const BYTES_DEFAULT: u64 = 1 << 20;
@@ -45,6 +45,11 @@ pub(super) fn deduct_wait(delivery: &mut v1::WorkDelivery, waited: Duration) {
     if waited > NEGLIGIBLE_WAIT {
         delivery.lock_ms = delivery.lock_ms.saturating_sub(lock_ms(waited));
     }
+}
+
+/// Whether a delivery has nothing to tell its worker.
+pub(super) fn is_empty(delivery: &v1::WorkDelivery) -> bool {
+    delivery.messages.is_empty() && delivery.resets.is_empty()
 }
 
 fn records(messages: &[v1::QueueMessage]) -> impl Iterator<Item = &v1::FetchedRecord> {
@@ -108,9 +113,14 @@ impl QueueService {
                     continue;
                 }
                 // The messages that are already locked must reach the worker.
-                Err(error) if error.is_retriable() || !delivery.messages.is_empty() => continue,
+                Err(error) if error.is_retriable() || !is_empty(&delivery) => continue,
                 Err(error) => return Err(error),
             };
+            delivery.resets.extend(acquired.loss.map(|loss| v1::QueueReset {
+                partition,
+                count: loss.count,
+                next_offset: wire_offset(loss.next_offset),
+            }));
             let (count, taken_before) = (acquired.messages.len(), delivery.messages.len());
             delivery
                 .messages
@@ -142,12 +152,12 @@ impl QueueService {
         }
         // An empty delivery would suggest an empty queue.
         if let Some(error) = unavailable
-            && delivery.messages.is_empty()
+            && is_empty(&delivery)
         {
             return Err(error);
         }
         if !pending.is_empty() {
-            wait_for_locks(&mut delivery.messages, pending, &start_clock).await?;
+            wait_for_locks(&mut delivery, pending, &start_clock).await?;
         }
         if let Some(at) = locked_at.get() {
             deduct_wait(&mut delivery, self.clock.monotonic().saturating_sub(*at));
@@ -223,9 +233,9 @@ impl QueueService {
 }
 
 /// Waits until each partition has stored its locks, and removes the messages of those that cannot.
-/// Fails if that leaves none.
+/// Fails if that leaves nothing.
 async fn wait_for_locks(
-    messages: &mut Vec<v1::QueueMessage>,
+    delivery: &mut v1::WorkDelivery,
     pending: Vec<(u32, PendingLocks)>,
     on_commit: &(dyn Fn() + Sync),
 ) -> Result<(), BrokerError> {
@@ -236,8 +246,8 @@ async fn wait_for_locks(
         match outcome {
             Ok(()) => locks.keep(),
             Err(error) => {
-                messages.retain(|message| partition_of(message) != partition);
-                if messages.is_empty() {
+                delivery.messages.retain(|message| partition_of(message) != partition);
+                if is_empty(delivery) {
                     return Err(error);
                 }
             }

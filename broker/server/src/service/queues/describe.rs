@@ -211,23 +211,15 @@ impl QueueService {
             .collect()
     }
 
-    /// Returns the visible queues that write their dead letters to one of `topics`, by topic.
-    pub(crate) fn dead_letter_queues<'a>(
+    /// Returns the visible queues that write their dead letters to `topic`.
+    pub(crate) fn dead_letter_queues(
         &self,
         principal: &Principal,
-        topics: &BTreeSet<&'a str>,
-    ) -> BTreeMap<&'a str, Vec<String>> {
-        let view = self.node.shared_view();
-        let mut found = BTreeMap::<&'a str, Vec<String>>::new();
-        for queue in view.queues.values() {
-            if let Some(topic) = queue.settings.dead_letter_target().and_then(|it| topics.get(it))
-                && view.topic_of(queue).is_some()
-                && self.authorizer.may_see(principal, Resource::Queue(&queue.name))
-            {
-                found.entry(*topic).or_default().push(queue.name.clone());
-            }
-        }
-        found
+        topic: &str,
+    ) -> Vec<Arc<QueueView>> {
+        let mut queues = self.node.shared_view().letter_queues(topic);
+        queues.retain(|queue| self.authorizer.may_see(principal, Resource::Queue(&queue.name)));
+        queues
     }
 
     /// Whether a letter in `topic` is one that a redrive returns, given the `queue` and the `origin`

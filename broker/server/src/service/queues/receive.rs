@@ -11,7 +11,7 @@ use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1;
 
 use super::delivery::{
-    EMPTY_BACKOFF, bytes_max, deduct_wait, held_bytes, lock_ms, parse_wait, payload_bytes,
+    EMPTY_BACKOFF, bytes_max, deduct_wait, held_bytes, is_empty, lock_ms, parse_wait, payload_bytes,
 };
 use super::routing::call_for;
 use super::{QueueService, count_or, worker_name};
@@ -89,15 +89,20 @@ impl QueueService {
             let left = give_up_at.saturating_sub(self.clock.monotonic());
             let may_wait = !left.is_zero() && !*stopping.borrow();
             match acquired {
-                Ok(delivery) if delivery.messages.is_empty() && may_wait => {}
+                Ok(delivery) if is_empty(&delivery) && may_wait => {}
                 Err(error) if error.is_transient() && may_wait => {}
                 acquired => {
-                    let v1::WorkDelivery { messages, lock_ms, must_drain } = acquired?;
+                    let v1::WorkDelivery { messages, lock_ms, must_drain, resets } = acquired?;
                     self.quotas.reconcile(prepaid, || payload_bytes(&messages) as u64);
                     let memory = self.cover_delivery(&queue.topic, memory, &messages).await?;
                     let (queue_id, topic) = (queue.id, queue.topic.clone());
-                    let response =
-                        v1::QueueServiceReceiveResponse { queue_id, topic, messages, lock_ms };
+                    let response = v1::QueueServiceReceiveResponse {
+                        queue_id,
+                        topic,
+                        messages,
+                        lock_ms,
+                        resets,
+                    };
                     return Ok((Received { response, must_drain }, memory));
                 }
             }
@@ -154,6 +159,7 @@ impl QueueService {
                 }
             };
             outcome = Ok(());
+            all.resets.extend(delivery.resets);
             if delivery.messages.is_empty() {
                 continue;
             }
@@ -173,7 +179,7 @@ impl QueueService {
             deduct_wait(&mut all, self.clock.monotonic().saturating_sub(at));
         }
         match unavailable {
-            Some(error) if all.messages.is_empty() => Err(error),
+            Some(error) if is_empty(&all) => Err(error),
             _ => outcome.map(|()| all),
         }
     }

@@ -15,7 +15,7 @@ use highwater_wire::queue::RECEIPTS_MAX;
 use highwater_wire::v1;
 use tokio::sync::watch;
 
-use super::delivery::{EMPTY_BACKOFF, bytes_max, parse_wait, payload_bytes};
+use super::delivery::{EMPTY_BACKOFF, bytes_max, is_empty, parse_wait, payload_bytes};
 use super::settle::{SettleFailure, by_partition, failures, receipts};
 use super::{QueueService, worker_name};
 use crate::access::Principal;
@@ -364,7 +364,7 @@ impl WorkSession {
             None if self.wrongly_seems_ready() => self.resume_at = now + EMPTY_BACKOFF,
             None => {}
         }
-        if delivery.messages.is_empty() {
+        if is_empty(&delivery) {
             self.pull = Some(Pull { is_attempted: true, prepaying: None, ..pull });
             return Ok(());
         }

@@ -31,6 +31,19 @@ const DECODED_BYTES_MAX: usize = 8 << 20;
 pub(super) struct DeliveryView<'a> {
     messages: Vec<MessageView<'a>>,
     lock_ms: u64,
+    /// Events that were deleted or lost before a worker finished them. One response reports each.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    reset: Vec<QueueResetView>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct QueueResetView {
+    partition: u32,
+    /// The number of events.
+    count: u64,
+    /// The offset at which the queue continues.
+    to: i64,
 }
 
 #[derive(Serialize)]
@@ -140,7 +153,8 @@ pub(super) async fn receive(
     };
     let (received, memory) =
         web.service.queues().receive(&caller.principal, request, false).await?;
-    let v1::QueueServiceReceiveResponse { topic, messages, lock_ms, .. } = received.response;
+    let v1::QueueServiceReceiveResponse { topic, messages, lock_ms, resets, .. } =
+        received.response;
     let (mut deliveries, mut records): (Vec<_>, VecDeque<_>) = messages
         .into_iter()
         .filter_map(|it| Some(((it.receipt?, it.delivery_count), it.record?)))
@@ -160,7 +174,10 @@ pub(super) async fn receive(
             record: if embeds_json { view.with_json_value(&record.stored) } else { view },
         }
     });
-    let view = DeliveryView { messages: messages.collect(), lock_ms };
+    let reset = resets.into_iter().map(|v1::QueueReset { partition, count, next_offset: to }| {
+        QueueResetView { partition, count, to }
+    });
+    let view = DeliveryView { messages: messages.collect(), lock_ms, reset: reset.collect() };
     // As for a page of events, the records' reservation usually covers their text.
     let (budget, covered_bytes) = (&web.service.read_limits.json, 2 * memory.bytes_max());
     let (text, reserved) = json::render(budget, &topic, &view, covered_bytes).await?;

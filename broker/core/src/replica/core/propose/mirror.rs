@@ -83,7 +83,8 @@ impl Core {
         if !draft.is_mirroring() {
             return Err(not_mirrored());
         }
-        self.draft_log_start(token, offset, draft)
+        // The source does not say whether a trim or retention has deleted the records.
+        self.draft_trim(token, offset, draft)
     }
 
     /// Drafts a `Mirror` entry whose response has the offset after the mirror's records.

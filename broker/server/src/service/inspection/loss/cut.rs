@@ -1,7 +1,7 @@
 //! What groups, queues and transactions lose when a topic's oldest events are deleted. Deleting
 //! the topic, trimming it and lowering its retention differ only in the offsets.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -225,11 +225,7 @@ impl InspectionService {
             return Vec::new();
         }
         let topic = cut.topic.name.as_str();
-        let mut writers =
-            self.queue_service.dead_letter_queues(principal, &BTreeSet::from([topic]));
-        let writers = writers.remove(topic).unwrap_or_default();
-        let queues: Vec<_> =
-            writers.iter().filter_map(|it| self.queue_service.queue(it, 0).ok()).collect();
+        let queues = self.queue_service.dead_letter_queues(principal, topic);
         let counts = self.queue_service.count_waiting_letters(&queues).await;
         let mut waiting: Vec<_> =
             queues.iter().map(|it| Resource::Queue(&it.name)).zip(counts).collect();

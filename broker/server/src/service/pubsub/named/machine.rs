@@ -126,6 +126,7 @@ pub(super) struct Output {
     pub(super) messages: Vec<v1::QueueMessage>,
     pub(super) settled: Vec<String>,
     pub(super) lost: Vec<String>,
+    pub(super) resets: Vec<v1::QueueReset>,
     pub(super) memory: Reservation,
 }
 
@@ -152,6 +153,8 @@ pub(super) struct Machine {
     /// The number of locks that the client holds.
     sent: usize,
     arrivals: VecDeque<Arrival>,
+    /// The losses that leaders have reported, and the client has not got yet.
+    resets: Vec<v1::QueueReset>,
     /// When to release the events beyond `in_flight_max`, while there are any.
     release_surplus_at: Option<Duration>,
     /// The latest receipts that the client has retried, rejected or postponed.
@@ -183,6 +186,7 @@ impl Machine {
             locks: HashMap::default(),
             sent: 0,
             arrivals: VecDeque::new(),
+            resets: Vec::new(),
             release_surplus_at: None,
             returned: RecentReceipts::default(),
             responses: 0,
@@ -231,6 +235,7 @@ impl Machine {
     pub(super) fn on_delivery(&mut self, now: Duration, node: NodeId, pulled: Pulled) {
         let Pulled { delivery, fills_bytes, memory } = pulled;
         let is_wanted = self.pulls.on_delivery(now, node, &delivery, fills_bytes, self.locks.len());
+        self.resets.extend(delivery.resets);
         let mut messages = delivery.messages;
         let Some(memory) = memory.filter(|_| is_wanted && self.phase == Phase::Delivering) else {
             let receipts = messages.iter().filter_map(|message| message.receipt);
@@ -572,7 +577,7 @@ impl Machine {
     }
 
     pub(super) fn has_output(&self, now: Duration) -> bool {
-        self.has_deliveries(now) || self.settlements.reports.count() > 0
+        self.has_deliveries(now) || self.settlements.reports.count() > 0 || !self.resets.is_empty()
     }
 
     /// Returns the next response. From now on, the client holds its events.
@@ -587,7 +592,8 @@ impl Machine {
         let reports = &mut self.settlements.reports;
         let (settled, lost) = (take(&mut reports.settled), take(&mut reports.lost));
         let has_reports = !(settled.is_empty() && lost.is_empty());
-        let mut output = Output { settled, lost, ..Output::default() };
+        let resets = std::mem::take(&mut self.resets);
+        let mut output = Output { settled, lost, resets, ..Output::default() };
         // The client must learn of a lost lock before another event takes its slot.
         let Some(arrival) = self.arrivals.front_mut().filter(|_| reports.lost.is_empty()) else {
             return Some(output);

@@ -4,7 +4,6 @@
 //! Queues write the same headers, but record their redrives themselves, so their waiting letters
 //! are listed on the queue's page.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_wire::dead_letter;
@@ -35,6 +34,8 @@ pub(in crate::web) struct Origin {
     pub(in crate::web) partition: u32,
     pub(in crate::web) offset: i64,
     pub(in crate::web) group: String,
+    /// Whether the letter says that `group` is not a queue.
+    is_of_group: bool,
     pub(in crate::web) reason: String,
     pub(in crate::web) attempts: String,
     /// The original's timestamp, if the letter's own is the time of the failure.
@@ -55,6 +56,8 @@ impl Origin {
             partition: header_value(dead_letter::PARTITION)?.parse().ok()?,
             offset: header_value(dead_letter::OFFSET)?.parse().ok()?,
             group: or_unknown(dead_letter::GROUP),
+            is_of_group: header_value(dead_letter::WRITER)
+                .is_some_and(|it| it == dead_letter::BY_GROUP),
             reason: or_unknown(dead_letter::REASON),
             attempts: or_unknown(dead_letter::ATTEMPTS),
             timestamp_ms: header_value(dead_letter::TIMESTAMP).and_then(|text| text.parse().ok()),
@@ -69,7 +72,13 @@ impl Origin {
 
     /// Whether a queue wrote this letter of `topic`. `group` is then the queue's name.
     pub(in crate::web) fn is_queue(&self, web: &Web, caller: &Caller, topic: &str) -> bool {
-        web.service.queues().is_letter_of_queue(&caller.principal, topic, &self.group, &self.topic)
+        !self.is_of_group
+            && web.service.queues().is_letter_of_queue(
+                &caller.principal,
+                topic,
+                &self.group,
+                &self.topic,
+            )
     }
 
     /// Whether publishing a copy is the way to return this letter of `topic`. For a queue it is not:
@@ -131,9 +140,8 @@ pub(in crate::web) async fn look_up(
 
 /// Returns the queues that write their dead letters to `topic`.
 pub(in crate::web) fn queues_of(web: &Web, caller: &Caller, topic: &str) -> Vec<String> {
-    let queues =
-        web.service.queues().dead_letter_queues(&caller.principal, &BTreeSet::from([topic]));
-    queues.into_values().next().unwrap_or_default()
+    let queues = web.service.queues().dead_letter_queues(&caller.principal, topic);
+    queues.iter().map(|queue| queue.name.clone()).collect()
 }
 
 /// Points to the queues that write a topic's letters, and carries the user's search over to them.

@@ -712,7 +712,7 @@ type SubscribeResponse struct {
 	Settled []string `protobuf:"bytes,3,rep,name=settled,proto3" json:"settled,omitempty"`
 	// The receipts whose locks were lost, settled or not. Their events may be delivered again.
 	Lost []string `protobuf:"bytes,4,rep,name=lost,proto3" json:"lost,omitempty"`
-	// For an unnamed stream: where reading continues at another offset, after retention or a recovery.
+	// Where reading continues after events that are gone. One stream of a named subscription is told.
 	Resets []*Position `protobuf:"bytes,5,rep,name=resets,proto3" json:"resets,omitempty"`
 	// Only in the first response: the settings that apply, without `start`. A node before version
 	// 0.6.0 omits it, and ignores `ack_deadline_ms` and the fields after it.

@@ -135,7 +135,12 @@ impl World {
             v1::QueueMessage { receipt: Some(receipt), delivery_count, record: None }
         };
         let messages = offsets.into_iter().map(lock).collect();
-        let delivery = v1::WorkDelivery { messages, lock_ms: 2_000, must_drain: suspect.is_some() };
+        let delivery = v1::WorkDelivery {
+            messages,
+            lock_ms: 2_000,
+            must_drain: suspect.is_some(),
+            resets: Vec::new(),
+        };
         self.link(node).pull = None;
         self.respond(node, v1::work_response::Message::Delivery(delivery));
     }
@@ -477,7 +482,7 @@ fn large_events_are_spread_over_responses() {
         delivery_count: 1,
     };
     let messages = (0..).zip([1, 1, 5]).map(message).collect();
-    let delivery = v1::WorkDelivery { messages, lock_ms: 2_000, must_drain: false };
+    let delivery = v1::WorkDelivery { messages, lock_ms: 2_000, ..Default::default() };
     let pulled = Pulled { delivery, fills_bytes: true, memory: Some(Reservation::default()) };
     world.machine.on_delivery(world.now, 1, pulled);
     let outputs = std::iter::from_fn(|| world.machine.take_output(world.now));

@@ -114,13 +114,13 @@ mod operate;
 mod producer;
 pub mod queue;
 mod record;
-mod recovery;
+#[doc(hidden)]
+pub mod recovery;
 mod refresher;
 mod registry;
 pub mod remote;
 mod schedule;
 pub mod schema;
-mod set_aside;
 mod spans;
 mod stored;
 mod stream_end;
@@ -165,19 +165,15 @@ pub use highwater_wire::{
     timestamp, topic_patterns, typed, views,
 };
 pub use lost_events::LostEvents;
-pub use operate::{
-    Copies, FeatureLevelChange, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy,
-};
+pub use operate::{FeatureLevelChange, HealthCheck, HealthProblem};
 pub use producer::{
     ConditionalSend, FenceClaim, PendingSchedule, Producer, ProducerBuilder, Ticket, Tickets,
 };
 pub use record::{Ack, Acks, Compression, Event, Header, Record};
-pub use recovery::{RecoveryPlan, UnknownUploads, UploadedCopy, UploadsChoice};
 pub use registry::{Instance, Instances, NewInstance, Registration, Registry};
 pub use schedule::{
     NewSchedule, PublishTime, Recurrence, Schedule, ScheduleFilter, SchedulePage, ScheduleState,
 };
-pub use set_aside::{SetAsideCopies, SetAsideCopy, SetAsidePage};
 pub use stored::{CommittedOffset, FetchedBatches, StoredBatch};
 /// The gRPC status code of a [`Refusal`].
 pub use tonic::Code;

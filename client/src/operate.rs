@@ -1,11 +1,10 @@
 //! The [`Admin`] calls for operators: safety checks before maintenance, changes of the replication
-//! factor, upgrades, and recovery after the loss of a quorum.
+//! factor, and upgrades.
 
 use highwater_wire::v1;
 
 use crate::admin::Admin;
 use crate::error::AdminError;
-use crate::recovery::{RecoveryPlan, UnknownUploads, UploadedCopy};
 use crate::types::ClusterHealth;
 use crate::unary::RetryMode;
 
@@ -43,70 +42,6 @@ pub struct HealthProblem {
     /// Whether the problem persists until an operator acts.
     pub needs_operator: bool,
 }
-
-/// The surviving copies of a partition or of the cluster's metadata, as returned by
-/// [`Admin::copies`] and [`Admin::recover`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Copies {
-    /// The copies on nodes that responded, the most complete first.
-    pub copies: Vec<ReplicaCopy>,
-    /// Nodes that held a copy and did not respond. Their copies may be more complete.
-    pub silent_nodes: Vec<u64>,
-    /// What the object store has of a tiered partition. Only [`Admin::recover_with`] sets this field
-    /// and the following ones.
-    pub uploaded: Option<UploadedCopy>,
-    /// Why the store's contents are unknown, if they are.
-    pub store_error: Option<String>,
-    /// What a recovery from each node with a usable copy does.
-    pub plans: Vec<RecoveryPlan>,
-    /// For a listing of the metadata's copies: what the responding node's metadata lacks.
-    pub unknown_uploads: Vec<UnknownUploads>,
-    /// Why the group needs no recovery, so that one from any copy would be rejected. Brokers before
-    /// version 0.6.0 never set it.
-    pub rejection: Option<String>,
-    /// The node to recover from, unless the operator names another.
-    pub chosen_node: Option<u64>,
-    /// Why no node is chosen.
-    pub obstacle: Option<String>,
-    /// The nodes that are still reading their copy or recovering the group. Until they have finished,
-    /// nothing else is known, so repeat the call.
-    pub busy_nodes: Vec<u64>,
-}
-
-/// One node's copy of a partition or of the cluster's metadata.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ReplicaCopy {
-    /// The node's id.
-    pub node: u64,
-    /// The leader epoch of the last entry. Of two copies, the one with the higher epoch is more
-    /// recent.
-    pub leader_epoch: u64,
-    /// The log index of the last entry.
-    pub last_index: u64,
-    /// The log end offset; 0 for metadata.
-    pub end_offset: i64,
-    /// Whether the copy was taken out of service, but kept on disk, when another replica replaced
-    /// it. A copy that has lost its latest entries, and so cannot serve, is reported this way too.
-    pub is_set_aside: bool,
-    /// Why the copy is unusable; empty if it is usable.
-    pub damage: String,
-}
-
-/// The target of a recovery: the Raft group that [`Admin::copies`] and [`Admin::recover`] operate
-/// on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Lost<'a> {
-    /// A partition of a topic.
-    Partition(&'a str, u32),
-    /// The cluster's metadata.
-    Metadata,
-}
-
-/// A descriptive name for [`Lost`].
-pub type RecoveryTarget<'a> = Lost<'a>;
 
 /// Derives a health check from a health report, for brokers of the first release, which lack the
 /// `CheckHealth` call.
@@ -198,28 +133,5 @@ impl Admin {
         let request = v1::FinalizeUpgradeRequest { validate_only };
         let response = self.call(RetryMode::Always, request).await?;
         Ok(FeatureLevelChange { from: response.previous_feature_level, to: response.feature_level })
-    }
-
-    /// Lists the surviving copies of a partition or of the metadata. Changes nothing.
-    pub async fn copies(&self, target: Lost<'_>) -> Result<Copies, AdminError> {
-        self.call_recover(target, 0, RetryMode::Always).await
-    }
-
-    /// Makes the copy on `from_node` authoritative after a majority of the replicas was lost
-    /// permanently.
-    ///
-    /// Data that only the other replicas held is lost. A tiered partition continues from the object
-    /// store if that has more. Fails while a majority is alive, or if uploaded events would be lost.
-    pub async fn recover(&self, target: Lost<'_>, from_node: u64) -> Result<Copies, AdminError> {
-        self.call_recover(target, from_node, RetryMode::IfNotApplied).await
-    }
-
-    async fn call_recover(
-        &self,
-        target: Lost<'_>,
-        from_node_id: u64,
-        retry_mode: RetryMode,
-    ) -> Result<Copies, AdminError> {
-        Ok(Copies::of_replicas(self.call(retry_mode, target.to_request(from_node_id)).await?))
     }
 }

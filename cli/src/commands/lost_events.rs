@@ -7,14 +7,17 @@ mod merge;
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
+use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use highwater_client::{Admin, SetAsideCopy, escape, reason};
-use serde::Serialize;
+use highwater_client::recovery::{SetAsideCopy, ranges};
+use highwater_client::{Admin, escape, reason};
+use serde_json::{Value, json};
 
 use self::merge::{MergedCopies, Source};
 use super::Session;
 use super::nodes::not_a_member;
+use super::recover::view::non_empty;
 use crate::args::LostEvents;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, count, list, notice, quiet_on_broken_pipe, table};
@@ -23,45 +26,34 @@ use crate::views::RecordView;
 const CONCURRENT_COMPARISONS_MAX: usize = 16;
 const FORGOTTEN_TOPICS_HINT: &str = "'broker-cli cluster lost-events' lists all copies; name a topic that the cluster no longer knows by its ID";
 
-#[derive(Debug, Serialize)]
-struct CopyView<'a> {
-    topic: Option<&'a str>,
-    topic_id: &'a str,
-    partition: u32,
-    node: u64,
-    directory: &'a str,
-    lost_offset: Option<i64>,
-    end_offset: Option<i64>,
-    gaps: &'a [Range<i64>],
-    has_unknown_gaps: bool,
-    error: Option<&'a str>,
-}
+/// After this long, the command says what it is waiting for.
+const SLOW_LISTING: Duration = Duration::from_secs(10);
 
-impl<'a> From<&'a SetAsideCopy> for CopyView<'a> {
-    fn from(copy: &'a SetAsideCopy) -> Self {
-        Self {
-            topic: copy.topic.as_deref(),
-            topic_id: &copy.topic_id,
-            partition: copy.partition,
-            node: copy.node,
-            directory: &copy.directory,
-            lost_offset: copy.lost_offset,
-            end_offset: copy.end_offset,
-            gaps: &copy.gaps,
-            has_unknown_gaps: copy.has_unknown_gaps,
-            error: copy.error.as_deref(),
-        }
-    }
+fn to_json(it: &SetAsideCopy) -> Value {
+    json!({
+        "topic": non_empty(&it.topic), "topic_id": it.topic_id, "partition": it.partition,
+        "node": it.node_id, "directory": it.directory, "error": non_empty(&it.error),
+        "lost_offset": it.lost_offset, "end_offset": it.end_offset,
+        "gaps": ranges(&it.gaps), "has_unknown_gaps": it.has_unknown_gaps,
+    })
 }
 
 pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    // The client limits these calls, which can take longer than the session's timeout.
-    let listed = admin.set_aside_copies(args.topic.as_deref().unwrap_or_default()).await;
+    // It grows with the data, so the session's timeout does not apply.
+    let mut listing =
+        std::pin::pin!(admin.set_aside_copies(args.topic.as_deref().unwrap_or_default()));
+    let listed = match tokio::time::timeout(SLOW_LISTING, &mut listing).await {
+        Ok(listed) => listed,
+        Err(_) => {
+            notice("waiting for the nodes to read their copies; stop a node whose disk hangs");
+            listing.await
+        }
+    };
     let listed = listed.map_err(|error| Failure::from(error).context("listing the copies"))?;
     let is_selected = |copy: &SetAsideCopy| {
         args.partition.is_none_or(|partition| partition == copy.partition || !is_identified(copy))
-            && args.node.is_none_or(|node| node == copy.node)
+            && args.node.is_none_or(|node| node == copy.node_id)
             && args.directory.as_ref().is_none_or(|directory| *directory == copy.directory)
     };
     let mut copies: Vec<SetAsideCopy> = listed.copies.into_iter().filter(is_selected).collect();
@@ -70,14 +62,18 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     let is_doubtful = |copy: &SetAsideCopy| {
         args.topic.is_some() && args.directory.is_none() && !is_identified(copy)
     };
-    for copy in copies.iter_mut().filter(|copy| is_doubtful(copy)) {
-        copy.error.get_or_insert_with(|| "its topic is unknown, because it is damaged".to_owned());
+    for copy in copies.iter_mut().filter(|copy| is_doubtful(copy) && copy.error.is_empty()) {
+        "its topic is unknown, because it is damaged".clone_into(&mut copy.error);
     }
     let must_compare = args.offset.is_none() && !args.discard_events;
-    let readable = copies.iter_mut().filter(|copy| must_compare && copy.error.is_none());
+    let readable = copies.iter_mut().filter(|copy| must_compare && copy.error.is_empty());
     let compare = async |copy: &mut SetAsideCopy| match compare::lost_offset(&admin, copy).await {
-        Ok(lost_offset) => copy.lost_offset = lost_offset,
-        Err(why) => copy.error = Some(why),
+        Ok(lost_offset) => {
+            // Damage may hide later events.
+            copy.has_unknown_gaps |= copy.end_offset.is_none() && lost_offset != copy.lost_offset;
+            copy.lost_offset = lost_offset;
+        }
+        Err(why) => copy.error = why,
     };
     stream::iter(readable).for_each_concurrent(CONCURRENT_COMPARISONS_MAX, compare).await;
     let mut node_errors = listed.node_errors;
@@ -104,26 +100,23 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     }
     // What can be read is printed, but only a complete search succeeds or finds nothing.
     let is_required = |copy: &&SetAsideCopy| args.offset.is_none() || is_doubtful(copy);
+    let required = || copies.iter().filter(is_required);
     let remedy = "this one is listed once its node can read its files";
     let search = check_listed(&node_errors)
-        .and_then(|()| check_readable(copies.iter().filter(is_required), remedy))
-        .and_then(|()| {
-            check_intact(
-                copies.iter().filter(|copy| is_required(copy) && may_have_lost_events(copy)),
-            )
-        });
+        .and_then(|()| check_readable(required(), remedy))
+        .and_then(|()| check_intact(required().filter(|copy| may_have_lost_events(copy))));
     if copies.is_empty() && search.is_ok() {
         check_selection(session, &admin, &args).await?;
     }
     if args.partition.is_none() {
-        let views: Vec<CopyView<'_>> = copies.iter().map(Into::into).collect();
+        let views = Value::from_iter(copies.iter().map(to_json));
         output::show(session.format(), &views, |_| copy_table(&copies, search.is_ok()))?;
         if copies.is_empty() && args.topic.is_some() {
             notice(&format!("note: {FORGOTTEN_TOPICS_HINT}"));
         }
         return search;
     }
-    copies.retain(|copy| copy.error.is_none() || !is_required(&copy));
+    copies.retain(|copy| copy.error.is_empty() || !is_required(&copy));
     match choose(&copies, args.offset) {
         Ok(sources) => print_events(&admin, &sources).await.and(search),
         Err(failure) => search.and(Err(failure)),
@@ -154,10 +147,8 @@ fn check_intact<'a>(copies: impl IntoIterator<Item = &'a SetAsideCopy>) -> Resul
     let Some(copy) = copies.into_iter().find(|copy| copy.end_offset.is_none()) else {
         return Ok(());
     };
-    Err(Failure::error(format!(
-        "{} is damaged, so some of its events may be missing",
-        location(copy)
-    )))
+    let location = location(copy);
+    Err(Failure::error(format!("{location} is damaged, so some of its events may be missing")))
 }
 
 fn is_identified(copy: &SetAsideCopy) -> bool {
@@ -185,8 +176,8 @@ fn check_nothing_is_lost(node: u64, copies: &[SetAsideCopy]) -> Result<(), Failu
     let message =
         format!("node {node} may have the only copy of some events, in {}", list(&unique));
     Err(Failure::error(message).hint(
-        "'broker-cli cluster lost-events TOPIC -p PARTITION' prints them; add --discard-events once \
-         you no longer need them",
+        "'broker-cli cluster lost-events TOPIC -p PARTITION' prints those that are not damaged; add \
+         --discard-events once you no longer need them",
     ))
 }
 
@@ -195,11 +186,8 @@ fn check_readable<'a>(
     copies: impl IntoIterator<Item = &'a SetAsideCopy>,
     remedy: &str,
 ) -> Result<(), Failure> {
-    let Some((copy, error)) = copies.into_iter().find_map(|it| Some((it, it.error.as_ref()?)))
-    else {
-        return Ok(());
-    };
-    let message = format!("cannot read {}: {error}", location(copy));
+    let Some(copy) = copies.into_iter().find(|it| !it.error.is_empty()) else { return Ok(()) };
+    let message = format!("cannot read {}: {}", location(copy), copy.error);
     Err(Failure::error(message).hint(format!("--directory selects one copy, and {remedy}")))
 }
 
@@ -224,7 +212,7 @@ async fn delete(
     let directories = selected.unwrap_or_default().iter().map(|it| it.directory.clone());
     let deleted = admin.delete_set_aside(node, directories.collect()).await;
     let deleted = deleted.map_err(|error| Failure::from(error).context("deleting the copies"))?;
-    output::show(session.format(), &serde_json::json!({"node": node, "deleted": deleted}), |_| {
+    output::show(session.format(), &json!({"node": node, "deleted": deleted}), |_| {
         format!("deleted {} on node {node}\n", count(deleted, "replica"))
     })
 }
@@ -246,7 +234,7 @@ fn describe_range(copy: &SetAsideCopy, Range { start, end }: &Range<i64>) -> Str
 
 /// Returns the topic's name, or its ID if the cluster no longer knows it.
 fn name(copy: &SetAsideCopy) -> &str {
-    copy.topic.as_deref().unwrap_or(&copy.topic_id)
+    non_empty(&copy.topic).unwrap_or(&copy.topic_id)
 }
 
 fn copy_table(copies: &[SetAsideCopy], is_complete: bool) -> String {
@@ -266,8 +254,8 @@ fn copy_table(copies: &[SetAsideCopy], is_complete: bool) -> String {
             (true, Some(_)) => "none".to_owned(),
             (true, None) => "none known: the copy is damaged".to_owned(),
         };
-        let lost = copy.error.as_ref().map_or(lost, |error| format!("unknown: {error}"));
-        let (partition, node) = (copy.partition.to_string(), copy.node.to_string());
+        let lost = non_empty(&copy.error).map_or(lost, |error| format!("unknown: {error}"));
+        let (partition, node) = (copy.partition.to_string(), copy.node_id.to_string());
         [name(copy).to_owned(), partition, node, copy.directory.clone(), lost]
     });
     table(&["topic", "partition", "node", "directory", "lost offsets"], rows)
@@ -284,17 +272,17 @@ fn choose(copies: &[SetAsideCopy], offset: Option<i64>) -> Result<Vec<Source<'_>
         ([], _) => {
             Err(Failure::new(Exit::NotFound, "found no such copy").hint(FORGOTTEN_TOPICS_HINT))
         }
-        (_, []) => Err(Failure::new(
-            Exit::NotFound,
-            "no copy is known to have events that the partition lacks",
-        )
-        .hint("--offset prints a copy's events from any offset")),
+        (_, []) => {
+            let message = "no copy is known to have events that the partition lacks";
+            let hint = format!("--offset prints a copy from any offset; {FORGOTTEN_TOPICS_HINT}");
+            Err(Failure::new(Exit::NotFound, message).hint(hint))
+        }
         _ => Ok(sources),
     }
 }
 
 fn location(copy: &SetAsideCopy) -> String {
-    format!("{} on node {}", copy.directory, copy.node)
+    format!("{} on node {}", copy.directory, copy.node_id)
 }
 
 async fn print_events(admin: &Admin, sources: &[Source<'_>]) -> Result<(), Failure> {

@@ -89,6 +89,9 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
     let fresh = nodes.dir.path().join("fresh").display().to_string();
     nodes.run_ok(&format!("backup create {fresh}"));
     copy.run_ok(&["backup", "restore", &fresh]);
+    copy.runtime.block_on(until("the finding", || async {
+        stdout(&copy.cli(&["cluster", "health"])).contains("group 'audit' will pass over events")
+    }));
     let page = |query: &str| -> Value {
         let body = http(&copy, &format!("GET /v1/topics/orders/events?max=9&from={query}"), "");
         serde_json::from_str(&body).unwrap()
@@ -100,7 +103,10 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
     assert_eq!(second["events"][0]["value"], "fourth");
 
     copy.run_ok(&["queue", "create", "jobs", "--topic", "orders"]);
-    assert_eq!(copy.run_ok(&["consume", "--queue", "jobs"]), "first\nsecond\nfourth\n");
+    let jobs = copy.cli(&["consume", "--queue", "jobs"]);
+    assert_eq!((jobs.status.code(), &*stdout(&jobs)), (Some(1), "first\nsecond\nfourth\n"));
+    assert!(stderr(&jobs).contains("has lost 1 of its unfinished events"), "{jobs:?}");
+    assert_eq!(copy.run_ok(&["consume", "--queue", "jobs"]), "");
     let described = copy.json(&["queue", "describe", "jobs", "-o", "json"]);
     assert_eq!(described["partitions"][0]["expired"], 1, "{described}");
 }
@@ -180,6 +186,26 @@ fn copy_with_the_only_bytes_of_a_salvaged_batch_needs_consent_to_be_deleted() {
     let refused = nodes.run("cluster lost-events --delete --node 1");
     assert!(stderr(&refused).contains("--discard-events"), "{refused:?}");
     nodes.run_ok("cluster lost-events --delete --node 1 --discard-events");
+}
+
+#[test]
+fn events_between_two_salvages_are_not_lost() {
+    let nodes = Nodes::start(1);
+    nodes.run_ok("topic create orders -p1");
+    ["first\n", "second\n"].iter().for_each(|it| nodes.produce("produce orders", it));
+    for (damaged, next) in [("second", "between\n"), ("first", "after\n")] {
+        nodes.kill(&[0]);
+        nodes.restart(&[0], || ());
+        nodes.kill(&[0]);
+        nodes.damage(0, damaged);
+        nodes.restart(&[0], || {
+            nodes.until_output("cluster health", "broker-cli cluster recover --all");
+            nodes.run_ok("cluster recover --all");
+        });
+        nodes.produce("produce orders", next);
+    }
+    assert_eq!(nodes.run_ok("consume orders"), "between\nafter\n");
+    assert_eq!(printed_values(&nodes.run("cluster lost-events orders -p0")), ["first"]);
 }
 
 #[test]

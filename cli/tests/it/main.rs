@@ -56,14 +56,19 @@ use std::process::{Command, Output, Stdio};
 
 /// Runs `broker-cli`, isolated from the user's profiles and server variables.
 fn cli(dir: &Path, arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_broker-cli"))
+    let mut command = Command::new(env!("CARGO_BIN_EXE_broker-cli"));
+    command
         .args(arguments)
         .env_remove("HIGHWATER_SERVERS")
         .env_remove("HIGHWATER_PROFILE")
         .env("HIGHWATER_CLI_CONFIG", dir.join("cli.toml"))
-        .stdin(Stdio::null())
-        .output()
-        .expect("broker-cli starts")
+        .stdin(Stdio::null());
+    // A command that hangs must fail its own test, instead of blocking the whole suite.
+    let (sender, output) = std::sync::mpsc::channel();
+    #[expect(clippy::disallowed_methods, reason = "a scope would wait for the thread")]
+    std::thread::spawn(move || sender.send(command.output()));
+    let output = output.recv_timeout(std::time::Duration::from_mins(5));
+    output.unwrap_or_else(|_| panic!("{arguments:?} hangs")).expect("broker-cli starts")
 }
 
 fn stdout(output: &Output) -> String {

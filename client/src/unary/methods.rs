@@ -56,7 +56,6 @@ methods! {
     ClusterService.GetMetadata(GetMetadataRequest) -> GetMetadataResponse;
     ClusterService.ReassignPartition(ReassignPartitionRequest) -> ReassignPartitionResponse;
     ClusterService.Rebalance(RebalanceRequest) -> RebalanceResponse;
-    ClusterService.Recover(RecoverRequest) -> RecoverResponse;
     ClusterService.RemoveNode(RemoveNodeRequest) -> RemoveNodeResponse;
     ClusterService.TransferLeadership(TransferLeadershipRequest) -> TransferLeadershipResponse;
     ConditionalProducerService.ClaimFence(ClaimFenceRequest) -> ClaimFenceResponse;

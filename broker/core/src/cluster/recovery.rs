@@ -26,6 +26,7 @@ mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::OptionFuture;
 use highwater_wire::epochs::RECOVERY_STEP;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
@@ -33,7 +34,6 @@ use highwater_wire::internal::{
 };
 use highwater_wire::v1::{self, UploadsChoice};
 
-use self::claims::Claimant;
 use self::planner::{Decision, Facts, Need};
 use self::salvage::SalvagePlan;
 use self::uploads::Uploads;
@@ -113,17 +113,15 @@ impl Recovery<'_> {
         // A listing needs the claim too, or it would show the middle of another recovery.
         let _claim = match self.claim(group).await {
             Ok(claim) => claim,
-            Err(Claimant::Running(node)) => {
-                return wait_for(
-                    vec![node],
-                    format!("node {node} is still running a 'cluster recover' for the group"),
-                );
-            }
-            Err(Claimant::Unresponsive(node)) => {
+            Err(node) if self.other_claimants(group).await.get(&node) == Some(&false) => {
                 let why = format!(
                     "node {node} may be running another 'cluster recover' for the group, but does not respond; wait for it, or restart that node"
                 );
                 return Err(BrokerError::NotReady { why });
+            }
+            Err(node) => {
+                let why = format!("node {node} is still running a 'cluster recover' for the group");
+                return wait_for(vec![node], why);
             }
         };
         // The previous holder may have changed the assignment.
@@ -132,10 +130,7 @@ impl Recovery<'_> {
         let plans = match planner::decide(&facts) {
             Decision::Plans(plans) => plans,
             Decision::Wait(nodes) => {
-                let why = format!(
-                    "node {} is still reading its copy, or waiting for the metadata",
-                    format_list(&nodes)
-                );
+                let why = format!("node {} is still reading its copy", format_list(&nodes));
                 return wait_for(nodes, why);
             }
         };
@@ -162,14 +157,10 @@ impl Recovery<'_> {
         if let Some(obstacle) = &plan.obstacle {
             return Err(recovery_error(obstacle.clone()));
         }
-        if plan.continuation.is_some() && !found.histories.contains_key(&from) {
-            return Err(recovery_error(format!(
-                "the object store has events up to offset {}, but node {from} runs an older \
-                 version, which cannot continue from them; upgrade it first",
-                plan.end_offset - 1
-            )));
-        }
-        let kept = conflict.as_ref().filter(|conflict| conflict.keeps_members(lost, from, plan));
+        // A serving majority stays in place. But both sides of the metadata may have issued the same
+        // IDs, which only a recovery skips.
+        let may_keep = lost.partition.is_some() && plan.continuation.is_none();
+        let kept = conflict.as_ref().filter(|conflict| may_keep && conflict.serving == Some(from));
         let replica_id = match &lost.partition {
             Some(_) if kept.is_some() => 0,
             Some(partition) => self.assign_new_replicas(partition, need, from).await?,
@@ -228,24 +219,14 @@ impl Recovery<'_> {
             return Ok(LostGroup { group: METADATA_GROUP, holders: all_nodes(), partition: None });
         }
         let view = self.node.shared_member_view()?;
-        let Some(found) = view.topics.get(topic) else {
-            return Err(self.node.unknown_topic(topic));
-        };
-        let partition_view =
-            usize::try_from(partition).ok().and_then(|at| found.partitions.get(at));
-        let partition_view = partition_view.ok_or_else(|| BrokerError::UnknownPartition {
-            topic: topic.to_owned(),
-            partition,
-            partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
-        })?;
-        Ok(LostGroup {
-            group: partition_view.group,
-            holders: match self.node.metadata().may_lack_move(partition_view) {
-                true => all_nodes(),
-                false => partition_view.holders(),
-            },
-            partition: Some(partition_view.clone()),
-        })
+        let found = view.topics.get(topic).ok_or_else(|| self.node.unknown_topic(topic))?;
+        let partitions = u32::try_from(found.partitions.len()).unwrap_or(u32::MAX);
+        let unknown =
+            || BrokerError::UnknownPartition { topic: topic.into(), partition, partitions };
+        let lost = found.partitions.get(partition as usize).ok_or_else(unknown)?;
+        let may_lack_move = self.node.metadata().may_lack_move(lost);
+        let holders = if may_lack_move { all_nodes() } else { lost.holders() };
+        Ok(LostGroup { group: lost.group, holders, partition: Some(lost.clone()) })
     }
 
     /// Returns the other nodes that may be recovering `group`. Nodes without metadata send no
@@ -266,11 +247,8 @@ impl Recovery<'_> {
     ) -> Result<ReplicaId, BrokerError> {
         let group = partition.group;
         let metadata = self.node.metadata();
-        let alive: Vec<NodeId> = metadata
-            .active_nodes()
-            .map(|node| node.id)
-            .filter(|node| self.node.is_alive(*node))
-            .collect();
+        let active = metadata.active_nodes().map(|node| node.id);
+        let alive = Vec::from_iter(active.filter(|node| self.node.is_alive(*node)));
         let members = match need {
             Need::Lost => &[][..],
             Need::Misassigned(members) => members,
@@ -284,26 +262,19 @@ impl Recovery<'_> {
                 nodes.push(node);
             }
         }
+        // If too few nodes are alive, the membership controller adds the rest later.
+        let desired = Some(replicas).filter(|count| *count > replicas_min);
         let reassign = ReassignPartition {
             group_id: group,
             replace_node_ids: nodes.clone(),
             node_ids: nodes,
             reassignments: partition.reassignments,
-            // If too few nodes are alive, the membership controller adds the rest later.
-            desired_replicas: if replicas > replicas_min {
-                desired_replicas::to_wire(replicas)
-            } else {
-                0
-            },
+            desired_replicas: desired.map_or(0, desired_replicas::to_wire),
             cause: None,
         };
         self.node.propose_command(command(Command::ReassignPartition(reassign))).await?;
-        let metadata = self.node.metadata();
-        let assigned = metadata
-            .topics
-            .partition(group)
-            .and_then(|partition_view| partition_view.assigned_to(from));
-        assigned.ok_or_else(|| BrokerError::NotReady { why: "the topic was deleted".into() })
+        let assigned = self.node.metadata().topics.partition(group).map(|it| it.assigned_to(from));
+        assigned.flatten().ok_or_else(topic_deleted)
     }
 
     /// Handles `NodeService.RecoverGroup`: recovers a Raft group from this node's copy.
@@ -312,12 +283,10 @@ impl Recovery<'_> {
         // replaced.
         let (node, request) = (self.node.clone(), *request);
         let recovery = self.node.inner.deps.tasks.spawn(async move {
-            let stopping = || BrokerError::NotReady { why: "the node is stopping".into() };
-            let recovered =
-                node.inner.cancel.run_until_cancelled(node.recovery().recover_copy(&request));
-            recovered.await.unwrap_or_else(|| Err(stopping()))
+            node.inner.cancel.run_until_cancelled(node.recovery().recover_copy(&request)).await
         });
-        recovery.await.map_err(|error| BrokerError::Internal(error.to_string()))?
+        let stopping = || Err(BrokerError::NotReady { why: "the node is stopping".into() });
+        recovery.await.map_err(internal)?.unwrap_or_else(stopping)
     }
 
     async fn recover_copy(self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
@@ -336,7 +305,7 @@ impl Recovery<'_> {
                     let marked = self.node.run_blocking(move || {
                         authorization_marker::store(&*inner.deps.disk, &inner.config.data_dir, true)
                     });
-                    marked.await.map_err(|error| BrokerError::Internal(error.to_string()))?;
+                    marked.await.map_err(internal)?;
                 }
                 self.next_id_floor()
             }
@@ -346,30 +315,30 @@ impl Recovery<'_> {
         leaders::check_is_latest(self.node, fence)?;
         // Chosen now, because after a pause of this node, none would count as alive.
         let peers = self.recovery_peers(group);
-        let continuation = match request.uploads {
-            Some(uploads) => Some(self.continuation(group, uploads).await?),
-            None => None,
-        };
+        let continuation = request.uploads.map(|uploads| self.continuation(group, uploads));
+        let continuation = OptionFuture::from(continuation).await.transpose()?;
         let replicas = &self.node.inner.replicas;
         let lock = replicas.lock(group).await;
         // Assigning the new replica has cleared the failure of a directory that is gone.
         let gone =
             || self.node.engine().lacks_directory(group).then(|| "its directory is gone".into());
         let salvage = replicas.lasting_failure(group).or_else(gone).zip(request.salvage_from);
-        let why = "its group is being recovered".to_owned();
-        let quarantine = Quarantine { why, is_damage: false };
-        let out = OutOfService { quarantine, is_transient: false, repair: "running".to_owned() };
-        replicas.mark_out_of_service(group, out);
+        let mark = |why: String, is_damage, repair: &str| {
+            let (quarantine, repair) = (Quarantine { why, is_damage }, repair.to_owned());
+            replicas.mark_out_of_service(
+                group,
+                OutOfService { quarantine, is_transient: false, repair },
+            );
+        };
+        mark("its group is being recovered".to_owned(), false, "running");
         let outcome = self.become_sole_member(fence, salvage.clone(), continuation).await;
         replicas.clear_out_of_service(group);
         if let Some((why, _)) = salvage.filter(|_| outcome.is_err()) {
             // The copy is still damaged, and the command can be repeated.
-            let quarantine = Quarantine { why, is_damage: true };
-            let out = OutOfService { quarantine, is_transient: false, repair: String::new() };
-            replicas.mark_out_of_service(group, out);
+            mark(why, true, "");
         }
         drop(lock);
-        outcome.map_err(|error| BrokerError::Internal(error.to_string()))?;
+        outcome.map_err(internal)?;
         if group == METADATA_GROUP {
             self.finish_metadata_recovery().await?;
         }
@@ -384,8 +353,7 @@ impl Recovery<'_> {
     ) -> Result<Continuation, BrokerError> {
         self.node.confirm_metadata().await?;
         let metadata = self.node.metadata();
-        let deleted = || BrokerError::NotReady { why: "the topic was deleted".into() };
-        let (topic, partition, _) = metadata.topics.locate(group).ok_or_else(deleted)?;
+        let (topic, partition, _) = metadata.topics.locate(group).ok_or_else(topic_deleted)?;
         Ok(Continuation {
             uploads,
             is_mirrored: metadata.mirrors.is_read_only(&topic.name),
@@ -442,6 +410,14 @@ fn best_copy(
         node.engine().rewrite(group, salvage, &settings, remote_to, sources)
     });
     rewritten
+}
+
+fn internal(error: impl ToString) -> BrokerError {
+    BrokerError::Internal(error.to_string())
+}
+
+fn topic_deleted() -> BrokerError {
+    BrokerError::NotReady { why: "the topic was deleted".into() }
 }
 
 fn recovery_error(why: String) -> BrokerError {

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_storage::{
-    Compacted, DamagedLog, Gap, HardState, Log, LogReader, LogStart, OpenSealed, Source,
-    StorageError, Supply,
+    Compacted, Gap, HardState, Log, LogReader, LogStart, OpenSealed, Source, StorageError, Supply,
 };
 use highwater_wire::internal::{Conflict, CopyHistory, UploadsContinuation};
 
@@ -188,10 +187,7 @@ impl Engine {
         gap: Gap,
         bytes_max: u64,
     ) -> Result<Supply, StorageError> {
-        let (disk, dir) = (self.disk(), self.group_dir(group));
-        let named = ReplicaFiles::new(Arc::clone(disk), &dir).named_logs()?;
-        let mut supply =
-            DamagedLog::open(Arc::clone(disk), &dir, &named)?.supply(gap, bytes_max)?;
+        let mut supply = self.open_damaged_log(&self.group_dir(group))?.supply(gap, bytes_max)?;
         if let Supply::Entries(_, origin) = &mut supply {
             let saved = unless_corrupt(self.journal_record(group).map(|saved| saved.state))?;
             origin.committed = saved.map_or(0, |state| state.commit);
@@ -217,7 +213,7 @@ impl Engine {
             // Nothing in it may be used.
             dir.push("none");
         }
-        let files = ReplicaFiles::new(Arc::clone(self.disk()), &dir);
+        let files = self.files_in(&dir);
         Salvage::survey(&files, &saved, context, sources)
     }
 
@@ -231,7 +227,7 @@ impl Engine {
         if intact_state(self.disk(), dir)?.is_none_or(|state| state.topic_id == topic_id) {
             return Ok(false);
         }
-        let named = ReplicaFiles::new(Arc::clone(self.disk()), dir).named_logs()?;
+        let named = self.files_in(dir).named_logs()?;
         Ok(named.iter().all(|identity| *identity == named[0]))
     }
 
@@ -243,8 +239,7 @@ impl Engine {
         let dir = copy.set_aside.clone().unwrap_or_else(|| self.group_dir(group));
         // Without the file, the copy is assumed to have all records and to know of no upload, which
         // can only make the recovery more cautious.
-        let stored =
-            || ReplicaFiles::new(Arc::clone(self.disk()), &dir).load_state().ok().flatten();
+        let stored = || self.files_in(&dir).load_state().ok().flatten();
         let salvaged = copy.salvage.as_ref().map(|salvage| salvage.state().clone());
         let state = salvaged.or_else(stored).unwrap_or_default();
         let pointer = state.remote.unwrap_or_default();
@@ -273,7 +268,7 @@ impl Engine {
     /// records before its log, because it would then fail to open after a recovery.
     fn peek_end(&self, dir: &Path) -> Result<LogStart, StorageError> {
         let log = Log::peek_range(&**self.disk(), dir)?;
-        let files = ReplicaFiles::new(Arc::clone(self.disk()), dir);
+        let files = self.files_in(dir);
         let compacted = Compacted::load(Arc::clone(self.disk()), dir, OpenSealed::default())?;
         check_retained(&files, &files.require_state()?, &compacted, log.start)?;
         let before = log.start.first_index - 1;
@@ -353,6 +348,10 @@ impl Engine {
         Ok(self.inspect_copy(&to, Some(to.clone()))?)
     }
 
+    pub(super) fn files_in(&self, dir: &Path) -> ReplicaFiles {
+        ReplicaFiles::new(Arc::clone(self.disk()), dir)
+    }
+
     fn staging_dir(&self, group: u64) -> PathBuf {
         self.groups_dir().join(format!("{STAGING_PREFIX}{group}"))
     }
@@ -366,14 +365,10 @@ impl Engine {
 
     fn move_into_place(&self, from: &Path, group: u64) -> Result<(), StorageError> {
         let to = self.group_dir(group);
-        let failed = |source| StorageError::Io {
-            operation: "move a directory to",
-            path: to.clone(),
-            source,
-        };
-        self.disk().rename(from, &to).map_err(failed)?;
+        let failed = || io("move a directory to", &to);
+        self.disk().rename(from, &to).map_err(failed())?;
         for dir in [to.parent(), from.parent()].into_iter().flatten() {
-            self.disk().sync_dir(dir).map_err(failed)?;
+            self.disk().sync_dir(dir).map_err(failed())?;
         }
         Ok(())
     }

@@ -15,9 +15,9 @@ use highwater_wire::internal::ReplicaState;
 
 use super::engine::Engine;
 use super::envelope::EntryKind;
-use super::files::checkpoint::ReplicaFiles;
 use super::files::directories::{SET_ASIDE, unless_corrupt};
 use super::files::set_aside::group_of_copy;
+use super::files::staging::io;
 use super::state::marker::Outcome;
 use super::state::marker_entry::MarkerEntry;
 
@@ -70,10 +70,7 @@ impl Engine {
         };
         let Some(group) = group else { return Ok(None) };
         let path = self.inner.config.dir.join(directory);
-        let exists = self.disk().try_exists(&path);
-        Ok(exists
-            .map_err(|source| StorageError::Io { operation: "look up", path, source })?
-            .then_some(group))
+        Ok(self.disk().try_exists(&path).map_err(io("look up", &path))?.then_some(group))
     }
 
     /// Reads the state of a copy that [`Self::retired_directories`] has returned. Blocks.
@@ -84,7 +81,7 @@ impl Engine {
     ) -> Result<RetiredCopy, StorageError> {
         let dir = self.inner.config.dir.join(directory);
         let log = self.open_damaged_log(&dir)?;
-        let files = ReplicaFiles::new(Arc::clone(self.disk()), &dir).of_log(log.identity(), false);
+        let files = self.files_in(&dir).of_log(log.identity(), false);
         let state = unless_corrupt(files.load_state())?;
         let mut state = state.unwrap_or(ReplicaState { group_id, ..ReplicaState::default() });
         if dir == self.group_dir(group_id) {
@@ -119,8 +116,7 @@ impl Engine {
     /// Whether the files show that a segment once followed the last one that has any bytes. Only a
     /// segment with a successor has an index file.
     fn lacks_last_segment(&self, dir: &Path) -> Result<bool, StorageError> {
-        let failed = |source| StorageError::Io { operation: "list", path: dir.to_owned(), source };
-        let names = self.disk().list(dir).map_err(failed)?;
+        let names = self.disk().list(dir).map_err(io("list", dir))?;
         let stems = names.iter().filter_map(|name| name.strip_suffix(".index"));
         let Some(last_sealed) = stems.max() else { return Ok(false) };
         let is_later =
@@ -130,29 +126,23 @@ impl Engine {
         Ok(!names.iter().filter(is_later).any(has_bytes))
     }
 
-    /// Whether a copy has damaged bytes at any of `offsets`, which may contain intact events. Blocks.
-    pub(crate) fn has_damage(
-        &self,
-        copy: &RetiredCopy,
-        offsets: Range<u64>,
-    ) -> Result<bool, StorageError> {
-        let Page { damaged, .. } = self.read_retired(copy, offsets.start)?;
-        Ok(damaged.first().is_some_and(|damage| damage.start < offsets.end))
-    }
-
-    /// Whether a copy has a committed event at any of `offsets`. Blocks.
+    /// Whether a copy has a committed event at any of `offsets`, or with `counts_damage`, damaged bytes,
+    /// which may contain intact events. Blocks.
     pub(crate) fn has_events(
         &self,
         copy: &RetiredCopy,
         offsets: Range<u64>,
+        counts_damage: bool,
     ) -> Result<bool, StorageError> {
         let mut next = Some(offsets.start);
         while let Some(from) = next.filter(|from| *from < offsets.end) {
-            let Page { batches, next_offset, .. } = self.read_retired(copy, from)?;
+            let Page { batches, damaged, next_offset } = self.read_retired(copy, from)?;
             next = next_offset;
-            let mut headers = batches.iter().filter_map(|batch| BatchHeader::read(batch).ok());
-            if headers.any(|it| it.record_count > 0 && it.base_offset.unsigned_abs() < offsets.end)
-            {
+            let headers = batches.iter().filter_map(|batch| BatchHeader::read(batch).ok());
+            let events =
+                headers.filter(|it| it.record_count > 0).map(|it| it.base_offset.unsigned_abs());
+            let damage = damaged.iter().map(|it| it.start).filter(|_| counts_damage);
+            if events.chain(damage).any(|offset| offset < offsets.end) {
                 return Ok(true);
             }
         }
@@ -191,7 +181,7 @@ impl Engine {
         let first = split.early_end.unwrap_or(0).max(state.log_start_offset);
         if first > state.log_start_offset || state.successor_name.is_empty() {
             (state.log_start_offset, state.successor_name) = (first, successor_name.to_owned());
-            ReplicaFiles::new(Arc::clone(self.disk()), dir).store_state(&state)?;
+            self.files_in(dir).store_state(&state)?;
         }
         Ok(true)
     }
@@ -204,8 +194,8 @@ impl Engine {
         Ok(split)
     }
 
-    fn open_damaged_log(&self, dir: &Path) -> Result<DamagedLog, StorageError> {
-        let named = ReplicaFiles::new(Arc::clone(self.disk()), dir).named_logs()?;
+    pub(super) fn open_damaged_log(&self, dir: &Path) -> Result<DamagedLog, StorageError> {
+        let named = self.files_in(dir).named_logs()?;
         DamagedLog::open(Arc::clone(self.disk()), dir, &named)
     }
 

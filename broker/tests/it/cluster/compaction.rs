@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_client::Lost;
+use highwater_client::recovery::Lost;
+use highwater_client::recovery::UploadsChoice::Unspecified;
 use highwater_proto::v1;
 
 use super::nodes::*;
@@ -168,13 +169,16 @@ async fn recover_after_two_replicas_lose(file: &str) {
     let client = nodes.client(2).await;
     let (admin, lost) = (client.admin(), Lost::Partition(TOPIC, 0));
     until("a list of all copies", || async {
-        admin.copies(lost).await.is_ok_and(|found| found.copies.len() == 3)
+        admin
+            .copies(lost, Unspecified)
+            .await
+            .is_ok_and(|found| found.replicas.unwrap_or_default().copies.len() == 3)
     })
     .await;
-    for copy in admin.copies(lost).await.unwrap().copies {
-        assert_eq!(copy.damage.contains(file), copy.node != 3, "{copy:?}");
+    for copy in admin.copies(lost, Unspecified).await.unwrap().replicas.unwrap().copies {
+        assert_eq!(copy.damage.contains(file), copy.node_id != 3, "{copy:?}");
     }
-    until("the recovery", || async { admin.recover(lost, 3).await.is_ok() }).await;
+    until("the recovery", || async { admin.recover(lost, 3, Unspecified).await.is_ok() }).await;
     for index in [2, 0, 1] {
         until("a rebuilt replica", || async {
             nodes.broker(index).node().replica(group).is_some_and(|it| it.high_watermark() == 60)

@@ -5,7 +5,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use highwater_client::{Client, Lost, NewTopic};
+use highwater_client::recovery::Lost;
+use highwater_client::recovery::UploadsChoice::Unspecified;
+use highwater_client::{Client, NewTopic};
 use highwater_testing::free_address;
 
 use super::processes::*;
@@ -41,10 +43,11 @@ async fn until_status_contains(node: &Process, text: &str) {
 async fn recover(client: &Client) {
     for lost in [Lost::Metadata, Lost::Partition(TOPIC, 0)] {
         until("a recovery", async || {
-            let Ok(found) = client.admin().copies(lost).await else { return false };
+            let Ok(found) = client.admin().copies(lost, Unspecified).await else { return false };
+            let found = found.replicas.unwrap_or_default();
             assert!(found.copies.iter().all(|copy| copy.is_set_aside), "{found:?}");
-            found.silent_nodes.is_empty()
-                && client.admin().recover(lost, found.copies[0].node).await.is_ok()
+            found.silent_node_ids.is_empty()
+                && client.admin().recover(lost, found.copies[0].node_id, Unspecified).await.is_ok()
         })
         .await;
     }

@@ -3,7 +3,9 @@
 use futures::StreamExt;
 use highwater_client::dead_letters::Letters;
 use highwater_client::queue::NewQueue;
-use highwater_client::{Admin, Lost, Start, UploadsChoice};
+use highwater_client::recovery::Lost;
+use highwater_client::recovery::UploadsChoice::Unspecified;
+use highwater_client::{Admin, Start};
 use highwater_remote::{Fault, MemoryStore};
 
 use super::nodes::*;
@@ -27,13 +29,13 @@ async fn replace_disk_of_node_3(nodes: &mut Nodes, admin: &Admin, lost: Lost<'_>
     until("the node rejoining", async || admin.add_node(3).await.is_ok()).await;
     nodes.all_ready().await;
     until("an empty replica", async || {
-        admin.copies(lost).await.is_ok_and(|found| !found.copies.is_empty())
+        admin.copies(lost, Unspecified).await.is_ok_and(|found| !found.plans.is_empty())
     })
     .await;
 }
 
 async fn recover(nodes: &Nodes, admin: &Admin, lost: Lost<'_>, topic: &str) {
-    until("the recovery", async || admin.recover(lost, 3).await.is_ok()).await;
+    until("the recovery", async || admin.recover(lost, 3, Unspecified).await.is_ok()).await;
     nodes.leader(nodes.groups(topic)[0]).await;
 }
 
@@ -56,12 +58,17 @@ async fn partition_continues_from_the_store_and_never_assumes_that_it_is_empty()
 
     store.set_fault(Some(Fault::Unavailable));
     until("the refusal", async || {
-        admin.recover(ORDERS, 3).await.unwrap_err().to_string().contains("--abandon-uploads")
+        admin
+            .recover(ORDERS, 3, Unspecified)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("--abandon-uploads")
     })
     .await;
     store.set_fault(None);
     until("the store being listed as a copy", async || {
-        let found = admin.recover_with(ORDERS, None, UploadsChoice::Fail).await.ok();
+        let found = admin.copies(ORDERS, Unspecified).await.ok();
         found
             .and_then(|it| it.uploaded)
             .is_some_and(|it| (it.start_offset, it.end_offset) == (0, 2))
@@ -96,10 +103,13 @@ async fn dead_node_with_only_replicas_is_removed_once_they_are_recovered() {
 
     for lost in [ORDERS, Lost::Partition("logs", 0)] {
         until("the recovery from a new, empty replica", async || {
-            let copy =
-                admin.copies(lost).await.ok().and_then(|found| found.copies.first().cloned());
+            let copy = admin
+                .copies(lost, Unspecified)
+                .await
+                .ok()
+                .and_then(|found| found.replicas.unwrap_or_default().copies.first().cloned());
             let Some(copy) = copy else { return false };
-            admin.recover(lost, copy.node).await.is_ok()
+            admin.recover(lost, copy.node_id, Unspecified).await.is_ok()
         })
         .await;
     }

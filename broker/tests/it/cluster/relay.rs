@@ -513,7 +513,7 @@ async fn cut_off_node_sets_aside_the_events_for_a_topic_that_was_created_again()
     network.node(cut_off).ready().await;
     until("the copy, after a restart", || async { !copies().await.is_empty() }).await;
     let copy = copies().await.remove(0);
-    assert_eq!((copy.topic.as_deref(), copy.lost_offset), (Some("orders"), Some(1)));
+    assert_eq!((&*copy.topic, copy.lost_offset), ("orders", Some(1)));
     let batches = admin.read_set_aside(&copy, 0).await.unwrap().batches;
     assert_eq!(Vec::from_iter(batches.iter().map(|it| it.first_offset())), [1]);
 

@@ -291,9 +291,7 @@ async fn damaged_metadata_replica_waits_if_automatic_replacement_is_off() {
     nodes.stop(1).await;
     corrupt(&nodes.group_dir(1, 0).join("replica"), 40);
     nodes.run(1).await;
-    nodes
-        .wait_until_blocked_by(1, &["not possible", "cluster.replace_damaged is off", "add-node"])
-        .await;
+    nodes.wait_until_blocked_by(1, &["not possible", "cluster.replace_damaged is off"]).await;
     // With the setting on, the replica is replaced automatically.
     nodes.stop(1).await;
     nodes.config(1).cluster.replace_damaged = true;

@@ -5,7 +5,10 @@
 
 use std::ops::Range;
 
-use highwater_client::{Admin, AdminError, SetAsideCopy, Start, StoredBatch, reason};
+use highwater_client::recovery::SetAsideCopy;
+use highwater_client::{Admin, AdminError, Start, StoredBatch, reason};
+
+use super::non_empty;
 
 const READ_BYTES: u32 = 4 << 20;
 
@@ -21,10 +24,11 @@ enum Counterpart {
 
 /// Returns the offset from which the partition may lack the copy's events, if it lacks any.
 pub(super) async fn lost_offset(admin: &Admin, copy: &SetAsideCopy) -> Result<Option<i64>, String> {
-    let (Some(topic), Some(end)) = (&copy.topic, copy.end_offset) else {
+    let (Some(topic), Some(changed_from)) =
+        (non_empty(&copy.topic), copy.lost_offset.or(copy.end_offset))
+    else {
         return Ok(copy.lost_offset);
     };
-    let changed_from = copy.lost_offset.unwrap_or(end);
     // As in Raft, logs that agree at one offset agree before it.
     let mut next = Some((changed_from - 1).max(0));
     let mut may_restart = changed_from > 1;
@@ -55,11 +59,8 @@ pub(super) async fn lost_offset(admin: &Admin, copy: &SetAsideCopy) -> Result<Op
                     continue 'pages;
                 }
                 Counterpart::Other | Counterpart::Unknown => {
-                    return Ok(damaged
-                        .iter()
-                        .map(|it| it.start)
-                        .chain([batch.first_offset()])
-                        .min());
+                    let starts = damaged.iter().map(|it| it.start);
+                    return Ok(starts.chain([batch.first_offset()]).min());
                 }
             }
         }
@@ -70,7 +71,7 @@ pub(super) async fn lost_offset(admin: &Admin, copy: &SetAsideCopy) -> Result<Op
 /// Reads the partition at all offsets of a copy. Its replicas may have the same damage, which no node
 /// notices until it reads there.
 pub(super) async fn read_partition(admin: &Admin, copy: &SetAsideCopy) -> Result<(), AdminError> {
-    let Some(topic) = &copy.topic else { return Ok(()) };
+    let Some(topic) = non_empty(&copy.topic) else { return Ok(()) };
     let page = admin.read_set_aside(copy, 0).await?;
     let Some(first) = page.batches.first() else { return Ok(()) };
     let bounds = admin.fetch_batches_by_id(topic, "", copy.partition, Start::Latest, 1).await?;

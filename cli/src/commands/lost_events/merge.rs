@@ -6,7 +6,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use highwater_client::{Admin, Event, SetAsideCopy};
+use highwater_client::recovery::SetAsideCopy;
+use highwater_client::{Admin, Event};
 
 use super::{describe_range, location, name};
 use crate::failure::Failure;

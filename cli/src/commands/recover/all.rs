@@ -7,18 +7,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_client::{Admin, ClusterInfo, Code, Copies, Lost, RecoveryPlan, UploadsChoice};
-use serde::Serialize;
+use highwater_client::recovery::{Copies, Lost, RecoveryPlan, UploadsChoice};
+use highwater_client::{Admin, ClusterInfo, Code};
+use serde_json::{Value, json};
 
+use super::view::{describe_uploaded, loss_keys, non_empty, store_keys, with};
 use super::{
-    INTERNAL_LOSSES, LOST_EVENTS_HINT, LossView, METADATA, PAUSED_CLEANUP, StoreView, caveat,
-    describe_loss, describe_recovery, is_in_conflict, list_copies, plan_from, recover,
-    sets_events_aside,
+    INTERNAL_LOSSES, LOST_EVENTS_HINT, describe_loss, describe_recovery, is_in_conflict,
+    list_copies, plan_from, recover, recover_and_report, silent_nodes,
 };
 use crate::commands::{RETRY_BACKOFF, Session};
 use crate::env;
 use crate::failure::Failure;
-use crate::output::{self, count, or_dash, table};
+use crate::output::{self, count, notice, or_dash, table};
 
 /// How long to wait for a leader. Just after a recovery, a node may not know it.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
@@ -30,45 +31,21 @@ const CONCURRENT_REQUESTS_MAX: usize = 16;
 const DESCRIBED_MAX: usize = 8;
 
 /// The plan for one partition, and then its outcome.
-#[derive(Debug, Serialize)]
+#[derive(Default)]
 struct Recovery {
     topic: String,
     partition: u32,
-    /// The node with the chosen copy; `None` if there is none.
-    from: Option<u64>,
-    /// The offset of the first new record.
-    end_offset: Option<i64>,
-    /// Nodes that held a copy but did not respond.
-    silent_nodes: Vec<u64>,
-    recovered: bool,
+    found: Copies,
+    /// That of the chosen copy, or the default if there is none.
+    plan: RecoveryPlan,
+    error: Option<String>,
+    is_recovered: bool,
     /// Whether the broker may have recovered the partition without confirming it.
-    #[serde(skip)]
     is_in_doubt: bool,
     /// Whether the broker has refused, perhaps because the partition is about to have a leader.
-    #[serde(skip)]
     is_rejected: bool,
     /// Whether the partition has a leader, but runs on other nodes than assigned.
-    #[serde(skip)]
     has_moved: bool,
-    error: Option<String>,
-    /// Why the chosen copy may lack acknowledged events, apart from `silent_nodes`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<String>,
-    #[serde(flatten)]
-    store: StoreView,
-    /// Whether the partition continues from the object store instead of the chosen copy.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    continues_uploads: bool,
-    /// Which events are given up or damaged. The key has its released name.
-    #[serde(rename = "upload_warnings", skip_serializing_if = "Vec::is_empty")]
-    losses: Vec<String>,
-    #[serde(flatten)]
-    loss: LossView,
-    /// In a conflict: what a recovery from the other side would give up.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    alternative: Option<String>,
-    #[serde(skip)]
-    planned: Copies,
 }
 
 /// A partition, with the signs that it may need a recovery.
@@ -80,59 +57,44 @@ struct Candidate {
     may_conflict: bool,
 }
 
-/// Describes a recovery from the side of a conflict that `chosen` is not on.
-fn alternative(found: &Copies, chosen: u64) -> Option<String> {
-    let other = plan_from(found, plan_from(found, chosen)?.alternative_node?)?;
-    Some(format!("with --from {}, it instead {}", other.node, other.warnings.join(", and ")))
-}
-
 impl Recovery {
-    fn plan(topic: String, partition: u32, found: Copies, from: Option<u64>) -> Self {
-        let chosen = from.or(found.chosen_node).and_then(|node| plan_from(&found, node));
-        let chosen = chosen.filter(|plan| plan.more_complete_nodes.is_empty());
-        let error = match (chosen, found.chosen_node) {
-            (Some(_), _) => None,
-            (None, Some(_)) => Some("another node has a more complete copy"),
-            (None, None) => found
-                .obstacle
-                .as_deref()
+    fn new(topic: String, partition: u32, found: Copies, from: Option<u64>) -> Self {
+        let chosen = plan_from(&found, from.unwrap_or(found.chosen_node_id));
+        let chosen = chosen.filter(|plan| plan.more_complete_node_ids.is_empty());
+        let error = non_empty(&found.rejection).or(match chosen {
+            Some(plan) => non_empty(&plan.obstacle),
+            None if found.chosen_node_id != 0 => Some("another node has a more complete copy"),
+            None => non_empty(&found.obstacle)
                 .or(Some("the broker is too old to choose a copy: upgrade it")),
-        };
-        let mut recovery = Self {
-            topic,
-            partition,
-            from: chosen.map(|plan| plan.node),
-            end_offset: None,
-            warning: None,
-            silent_nodes: found.silent_nodes.clone(),
-            recovered: false,
-            is_in_doubt: false,
-            is_rejected: found.rejection.is_some(),
-            has_moved: false,
-            error: error.map(str::to_owned),
-            store: StoreView::new(&found),
-            continues_uploads: false,
-            losses: Vec::new(),
-            loss: LossView::default(),
-            alternative: chosen.and_then(|plan| alternative(&found, plan.node)),
-            planned: found.clone(),
-        };
-        recovery.follow(chosen);
-        recovery.error = found.rejection.or(recovery.error);
-        recovery
+        });
+        let (plan, error) = (chosen.cloned().unwrap_or_default(), error.map(str::to_owned));
+        let is_rejected = !found.rejection.is_empty();
+        Self { topic, partition, found, plan, error, is_rejected, ..Self::default() }
     }
 
-    /// Adopts the broker's plan.
-    fn follow(&mut self, plan: Option<&RecoveryPlan>) {
-        let Some(plan) = plan else { return };
-        (self.end_offset, self.continues_uploads) = (Some(plan.end_offset), plan.continues_uploads);
-        (self.losses, self.loss) = (plan.warnings.clone(), plan.into());
-        self.error.clone_from(&plan.obstacle);
-        self.warning.clone_from(&plan.caveat);
+    /// Returns the chosen node, and the offset of the first new record.
+    fn choice(&self) -> (Option<u64>, Option<i64>) {
+        (self.plan.node_id != 0).then_some((self.plan.node_id, self.plan.end_offset)).unzip()
     }
 
-    fn is_planned(&self) -> bool {
-        self.from.is_some() && self.error.is_none()
+    /// In a conflict that has not ended: what a recovery from the other side would give up.
+    fn alternative(&self) -> Option<String> {
+        let other = plan_from(&self.found, self.plan.alternative_node_id);
+        let RecoveryPlan { node_id, warnings, .. } = other.filter(|_| !self.is_recovered)?;
+        Some(format!("with --from {node_id}, it instead {}", warnings.join(", and ")))
+    }
+
+    fn to_json(&self) -> Value {
+        let (Self { plan, found, .. }, (from, end_offset)) = (self, self.choice());
+        let required = json!({
+            "topic": self.topic, "partition": self.partition, "from": from, "end_offset": end_offset,
+            "silent_nodes": silent_nodes(found), "recovered": self.is_recovered, "error": self.error,
+        });
+        let optional = json!({
+            "warning": plan.caveat, "continues_uploads": plan.continues_uploads,
+            "upload_warnings": plan.warnings, "alternative": self.alternative(),
+        });
+        with(required, [optional, store_keys(found), loss_keys(plan)])
     }
 
     fn is_coordinator(&self) -> bool {
@@ -140,18 +102,16 @@ impl Recovery {
     }
 
     async fn execute(&mut self, admin: &Admin, choice: UploadsChoice) {
-        let Some(from) = self.from.filter(|_| self.is_planned()) else { return };
-        let lost = Lost::Partition(&self.topic, self.partition);
+        let (lost, from) = (Lost::Partition(&self.topic, self.partition), self.plan.node_id);
         self.is_in_doubt = true;
-        let outcome = recover(admin, lost, from, choice, &self.planned).await;
+        let outcome = recover(admin, lost, from, choice, &self.found).await;
         self.is_rejected = outcome.as_ref().is_err_and(|it| it.code() == Code::InvalidArgument);
         self.is_in_doubt = outcome.is_err() && !self.is_rejected;
         match outcome {
             Ok(found) => {
-                (self.recovered, self.store) = (true, StoreView::new(&found));
                 // The copy may have changed since the plan.
-                self.alternative = None;
-                self.follow(plan_from(&found, from));
+                self.plan = plan_from(&found, from).unwrap_or(&self.plan).clone();
+                (self.is_recovered, self.found) = (true, found);
             }
             Err(error) => self.error = Some(error.to_string()),
         }
@@ -180,9 +140,8 @@ pub(crate) async fn run(
         silent_until = env::now() + REJOIN_WAIT;
     }
     if let Some(from) = from.filter(|id| !cluster.nodes.iter().any(|it| it.id == *id && it.alive)) {
-        return Err(Failure::usage(format!(
-            "--from: node {from} is not a live node of the cluster"
-        )));
+        let message = format!("--from: node {from} is not a live node of the cluster");
+        return Err(Failure::usage(message));
     }
     let blocked = &blocked_uploads(admin, topic.as_deref()).await;
     let candidates = async || match &topic {
@@ -192,20 +151,21 @@ pub(crate) async fn run(
     let (mut recoveries, mut unlisted) = loop {
         let (partitions, unlisted) = candidates().await?;
         let recoveries = plan(session, admin, partitions, from, choice).await?;
-        if recoveries.iter().all(|it| it.silent_nodes.is_empty()) || env::now() >= silent_until {
+        let have_all_responded = recoveries.iter().all(|it| silent_nodes(&it.found).is_empty());
+        if have_all_responded || env::now() >= silent_until {
             break (recoveries, unlisted);
         }
         tokio::time::sleep(RETRY_BACKOFF).await;
     };
     if let Some(loss) = describe(&recoveries) {
         if dry_run {
-            output::notice(&format!("without --dry-run, this {loss}"));
+            notice(&format!("without --dry-run, this {loss}"));
         } else {
             session.confirm(&loss)?;
             tokio::select! {
                 () = execute(admin, &mut recoveries, choice) => {}
                 () = loss_of_metadata(session, admin) => {
-                    let unfinished = recoveries.iter_mut().filter(|it| it.is_planned() && !it.recovered);
+                    let unfinished = recoveries.iter_mut().filter(|it| it.error.is_none() && !it.is_recovered);
                     unfinished.for_each(|it| it.error = Some("the metadata group has lost its leader".into()));
                 }
             }
@@ -215,7 +175,8 @@ pub(crate) async fn run(
     if unlisted > 0 || recoveries.iter().any(|it| it.error.is_some()) {
         unlisted = drop_serving(&mut recoveries, candidates).await?;
     }
-    output::show(session.format(), &recoveries, |all| recovery_table(all))?;
+    let data = Value::from_iter(recoveries.iter().map(Recovery::to_json));
+    output::show(session.format(), &data, |_| recovery_table(&recoveries))?;
     let failed = recoveries.iter().filter(|it| it.error.is_some()).count();
     if failed + unlisted > 0 {
         let hint = match unlisted {
@@ -227,15 +188,15 @@ pub(crate) async fn run(
         let message = format!("cannot recover {}", count(failed + unlisted, "partition"));
         return Err(Failure::error(message).hint(hint));
     }
-    let recovered = || recoveries.iter().filter(|it| it.recovered);
-    if recovered().any(|it| it.loss.conflict_offset.is_some()) {
-        output::notice(LOST_EVENTS_HINT);
+    let recovered = || recoveries.iter().filter(|it| it.is_recovered);
+    if recovered().any(|it| it.plan.conflict_offset.is_some()) {
+        notice(LOST_EVENTS_HINT);
     }
     let wait = "'cluster health --wait' returns once every partition has all its replicas";
-    match recovered().map(|it| it.silent_nodes.len()).max() {
+    match recovered().map(|it| silent_nodes(&it.found).len()).max() {
         None => {}
-        Some(0) if cluster.nodes.iter().all(|node| node.alive) => output::notice(wait),
-        Some(_) => output::notice(&format!("replace the lost nodes; {wait}")),
+        Some(0) if cluster.nodes.iter().all(|node| node.alive) => notice(wait),
+        Some(_) => notice(&format!("replace the lost nodes; {wait}")),
     }
     Ok(())
 }
@@ -255,7 +216,7 @@ async fn drop_serving(
             it.error.is_none()
                 || it.is_in_doubt
                 || it.has_moved
-                || it.loss.conflict_offset.is_some()
+                || it.plan.conflict_offset.is_some()
                 || down.contains(&(it.topic.as_str(), it.partition))
         });
         let may_change = unlisted > 0 || recoveries.iter().any(|it| it.is_rejected);
@@ -265,7 +226,7 @@ async fn drop_serving(
         tokio::time::sleep(RETRY_BACKOFF).await;
     };
     if let serving @ 1.. = listed - recoveries.len() {
-        output::notice(&format!(
+        notice(&format!(
             "skipped {} to which an election or another recovery has given a leader",
             count(serving, "partition")
         ));
@@ -294,12 +255,6 @@ async fn wait_for(
 pub(super) async fn require_metadata(session: &Session, admin: &Admin) -> Result<(), Failure> {
     let cluster = wait_for(session, admin, LEADER_WAIT, has_leader).await?;
     if has_leader(&cluster) { Ok(()) } else { Err(leaderless_metadata()) }
-}
-
-/// Like [`loss_of_metadata`], and returns the error. A listing that needs no waiting finishes sooner.
-pub(super) async fn stalled_metadata(session: &Session, admin: &Admin) -> Failure {
-    loss_of_metadata(session, admin).await;
-    leaderless_metadata()
 }
 
 /// Returns once the metadata group stays without a leader, as when its replicas find a conflict.
@@ -331,27 +286,25 @@ async fn recover_metadata(
     has_leader: bool,
     dry_run: bool,
 ) -> Result<bool, Failure> {
-    let choice = UploadsChoice::Fail;
+    let choice = UploadsChoice::Unspecified;
     let found = match list_copies(admin, Lost::Metadata, choice).await {
-        Ok(found) => found,
-        Err(error) if has_leader => {
-            output::notice(&format!("warning: {METADATA} was not checked for conflicts: {error}"));
+        Err(failure) if has_leader => {
+            notice(&format!("warning: conflicts were not checked: {}", failure.message()));
             return Ok(false);
         }
-        Err(error) => {
-            let context = "the metadata group has no leader; looking for its copies";
-            return Err(Failure::from(error).context(context));
-        }
+        found => found.map_err(|failure| failure.context("the metadata group has no leader"))?,
     };
     if has_leader && !is_in_conflict(&found) {
         return Ok(false);
     }
-    if found.rejection.is_some() {
+    if !found.rejection.is_empty() {
         // It is electing a leader, or another run of this command has just recovered it.
-        return require_metadata(session, admin).await.map(|()| found.silent_nodes.is_empty());
+        return require_metadata(session, admin).await.map(|()| silent_nodes(&found).is_empty());
     }
-    let Some(node) = found.chosen_node else { return Err(leaderless_metadata()) };
-    let loss = describe_recovery(METADATA, node, &found, &[]);
+    let Some(plan) = plan_from(&found, found.chosen_node_id) else {
+        return Err(leaderless_metadata());
+    };
+    let loss = describe_recovery(Lost::Metadata, plan.node_id, &found);
     if dry_run {
         let problem = match has_leader {
             true => Failure::error("nothing was done: the replicas of the metadata conflict"),
@@ -360,17 +313,8 @@ async fn recover_metadata(
         return Err(problem.hint(format!("without --dry-run, this first {loss}")));
     }
     session.confirm(&loss)?;
-    let recovered = recover(admin, Lost::Metadata, node, choice, &found).await;
-    recovered.map_err(|error| Failure::from(error).context(&format!("recovering {METADATA}")))?;
-    output::notice(&format!("{METADATA} was recovered from node {node}"));
-    caveat(&found, node).iter().for_each(|caveat| output::notice(caveat));
-    output::notice(PAUSED_CLEANUP);
-    if let Some(plan) = plan_from(&found, node) {
-        plan.warnings.iter().for_each(|warning| output::notice(&format!("the recovery {warning}")));
-        if sets_events_aside(plan, Lost::Metadata) {
-            output::notice(LOST_EVENTS_HINT);
-        }
-    }
+    recover_and_report(admin, Lost::Metadata, plan.node_id, choice, &found, "").await?;
+    plan.warnings.iter().for_each(|warning| notice(&format!("the recovery {warning}")));
     Ok(true)
 }
 
@@ -385,15 +329,11 @@ async fn plan(
     candidates.retain(|it| !it.is_available || it.may_conflict || lacks_moves);
     let plans = stream::iter(candidates).map(|candidate| async move {
         let Candidate { topic, partition, is_available, .. } = candidate;
-        let context = format!("looking for copies of partition {partition} of '{topic}'");
-        let found = list_copies(admin, Lost::Partition(&topic, partition), choice).await;
-        let found = found.map_err(|error| Failure::from(error).context(&context))?;
-        let has_moved = is_available && lacks_moves && found.rejection.is_none();
+        let found = list_copies(admin, Lost::Partition(&topic, partition), choice).await?;
+        let has_moved = is_available && lacks_moves && found.rejection.is_empty();
         let is_needed = !is_available || has_moved || is_in_conflict(&found);
-        Ok::<_, Failure>(Vec::from_iter(
-            is_needed
-                .then(|| Recovery { has_moved, ..Recovery::plan(topic, partition, found, from) }),
-        ))
+        let recovery = Recovery { has_moved, ..Recovery::new(topic, partition, found, from) };
+        Ok::<_, Failure>(Vec::from_iter(is_needed.then_some(recovery)))
     });
     plans.buffered(CONCURRENT_REQUESTS_MAX).try_concat().await
 }
@@ -408,20 +348,11 @@ async fn metadata_lacks_moves(session: &Session, admin: &Admin) -> Result<bool, 
 
 /// Returns the partitions whose uploads fail, which a conflict with the object store may cause.
 async fn blocked_uploads(admin: &Admin, topic: Option<&str>) -> BTreeSet<(String, u32)> {
-    match admin.remote_status(topic).await {
-        Ok(status) => {
-            let failing = status.partitions.into_iter().filter(|it| it.error.is_some());
-            failing.map(|it| (it.topic, it.partition)).collect()
-        }
-        Err(error) => {
-            if error.code() != Code::Unimplemented {
-                output::notice(&format!(
-                    "warning: uploads were not checked for conflicts: {error}"
-                ));
-            }
-            BTreeSet::new()
-        }
-    }
+    let warn =
+        |error: &_| notice(&format!("warning: uploads were not checked for conflicts: {error}"));
+    let status = admin.remote_status(topic).await.inspect_err(warn);
+    let failing = status.into_iter().flat_map(|it| it.partitions).filter(|it| it.error.is_some());
+    failing.map(|it| (it.topic, it.partition)).collect()
 }
 
 /// Returns the partitions of `topic`. Those in `blocked` cannot upload.
@@ -464,11 +395,10 @@ async fn candidates_in_cluster(
 async fn execute(admin: &Admin, recoveries: &mut [Recovery], choice: UploadsChoice) {
     // Coordinators come last, because they write to the other partitions as soon as they start.
     for is_coordinator in [false, true] {
-        stream::iter(recoveries.iter_mut().filter(|it| it.is_coordinator() == is_coordinator))
-            .for_each_concurrent(CONCURRENT_REQUESTS_MAX, |recovery| {
-                recovery.execute(admin, choice)
-            })
-            .await;
+        let is_due =
+            |it: &&mut Recovery| it.error.is_none() && it.is_coordinator() == is_coordinator;
+        let due = stream::iter(recoveries.iter_mut().filter(is_due));
+        due.for_each_concurrent(CONCURRENT_REQUESTS_MAX, |it| it.execute(admin, choice)).await;
     }
 }
 
@@ -476,10 +406,10 @@ async fn execute(admin: &Admin, recoveries: &mut [Recovery], choice: UploadsChoi
 /// when the command exits.
 async fn wait_for_leaders(admin: &Admin, recoveries: &[Recovery]) {
     let topics = recoveries.chunk_by(|a, b| a.topic == b.topic);
-    stream::iter(topics.filter(|all| all.iter().all(|it| it.recovered)))
+    stream::iter(topics.filter(|all| all.iter().all(|it| it.is_recovered)))
         .for_each_concurrent(CONCURRENT_REQUESTS_MAX, |all| async move {
             if let Err(error) = admin.get_complete_topic(&all[0].topic).await {
-                output::notice(&format!("'{}' is not available yet: {error}", all[0].topic));
+                notice(&format!("'{}' is not available yet: {error}", all[0].topic));
             }
         })
         .await;
@@ -487,31 +417,30 @@ async fn wait_for_leaders(admin: &Admin, recoveries: &[Recovery]) {
 
 /// Returns the confirmation prompt, or `None` if there is nothing to do.
 fn describe(recoveries: &[Recovery]) -> Option<String> {
-    let planned = || recoveries.iter().filter(|it| it.is_planned());
+    let planned = || recoveries.iter().filter(|it| it.error.is_none());
     let topics: Vec<&str> = planned().map(|it| it.topic.as_str()).collect();
-    let silent: BTreeSet<u64> = planned().flat_map(|it| &it.silent_nodes).copied().collect();
-    let caveat = match planned().filter(|it| it.warning.is_some() && it.losses.is_empty()).count() {
-        0 => String::new(),
-        warnings => format!("; {warnings} may lack acknowledged events"),
-    };
-    let mut uploads = match planned().filter(|it| it.continues_uploads).count() {
-        0 => String::new(),
-        continued => format!(", with the object store for {continued}"),
-    };
-    let mut described = planned().filter(|it| !it.losses.is_empty() || it.alternative.is_some());
-    for Recovery { topic, partition, losses, alternative, .. } in
-        described.by_ref().take(DESCRIBED_MAX)
+    let silent: BTreeSet<u64> = planned().flat_map(|it| silent_nodes(&it.found)).copied().collect();
+    let clause = |applies: fn(&RecoveryPlan) -> bool, before: &str, after: &str| match planned()
+        .filter(|it| applies(&it.plan))
+        .count()
     {
-        uploads.extend(losses.iter().map(|it| format!("; {topic}/{partition} {it}")));
-        uploads.extend(alternative.iter().map(|it| format!(" ({it})")));
+        0 => String::new(),
+        count => format!("{before} {count}{after}"),
+    };
+    let empty = clause(|it| it.end_offset == 0, ", which is empty for", " of them");
+    let mut uploads = clause(|it| it.continues_uploads, ", with the object store for", "");
+    let has_only_caveat = |it: &RecoveryPlan| !it.caveat.is_empty() && it.warnings.is_empty();
+    let caveat = clause(has_only_caveat, ";", " may lack acknowledged events");
+    let mut described =
+        planned().filter(|it| !it.plan.warnings.is_empty() || it.alternative().is_some());
+    for recovery @ Recovery { topic, partition, plan, .. } in described.by_ref().take(DESCRIBED_MAX)
+    {
+        uploads.extend(plan.warnings.iter().map(|it| format!("; {topic}/{partition} {it}")));
+        uploads.extend(recovery.alternative().map(|it| format!(" ({it})")));
     }
     if let more @ 1.. = described.count() {
         uploads += &format!("; --dry-run lists what {} may lose", count(more, "more partition"));
     }
-    let empty = match planned().filter(|it| it.end_offset == Some(0)).count() {
-        0 => String::new(),
-        empty => format!(", which is empty for {empty} of them"),
-    };
     (!topics.is_empty()).then(|| {
         format!(
             "resets {} to the best surviving copy{empty}{uploads}{caveat}{}",
@@ -526,26 +455,18 @@ fn recovery_table(recoveries: &[Recovery]) -> String {
         return "found no partition without a leader or in conflict\n".to_owned();
     }
     let rows = recoveries.iter().map(|it| {
-        let mut state = match (&it.error, it.recovered, it.continues_uploads) {
-            (Some(error), ..) => vec![error.clone()],
-            (None, true, true) => vec!["recovered from the object store".to_owned()],
-            (None, true, false) => vec!["recovered".to_owned()],
-            (None, false, true) => vec!["planned from the object store".to_owned()],
-            (None, false, false) => vec!["planned".to_owned()],
-        };
-        state.extend(it.store.uploaded.iter().map(|uploaded| uploaded.describe()));
+        let done = if it.is_recovered { "recovered" } else { "planned" };
+        let source = if it.plan.continues_uploads { " from the object store" } else { "" };
+        let mut state = vec![it.error.clone().unwrap_or_else(|| format!("{done}{source}"))];
+        state.extend(it.found.uploaded.iter().map(describe_uploaded));
         if it.error.is_none() || it.is_in_doubt {
-            state.extend(it.warning.iter().chain(&it.losses).chain(&it.alternative).cloned());
-            let unknown = it.store.store_error.iter();
+            state.extend(non_empty(&it.plan.caveat).map(str::to_owned));
+            state.extend(it.plan.warnings.iter().cloned().chain(it.alternative()));
+            let unknown = non_empty(&it.found.store_error);
             state.extend(unknown.map(|error| format!("the object store was not checked: {error}")));
         }
-        [
-            it.topic.clone(),
-            it.partition.to_string(),
-            or_dash(it.from),
-            or_dash(it.end_offset),
-            state.join("; "),
-        ]
+        let (from, end) = it.choice();
+        [it.topic.clone(), it.partition.to_string(), or_dash(from), or_dash(end), state.join("; ")]
     });
     table(&["topic", "partition", "from node", "end offset", "state"], rows)
 }

@@ -9,9 +9,8 @@ use std::process::{Child, Output};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_client::{
-    Admin, Client, CommittedOffset, FetchOptions, Lost, NewTopic, Record, Start, UploadsChoice,
-};
+use highwater_client::recovery::{Lost, UploadsChoice};
+use highwater_client::{Admin, Client, CommittedOffset, FetchOptions, NewTopic, Record, Start};
 use highwater_testing::{Cluster, until};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -295,7 +294,7 @@ impl Harness {
         self.cluster.kill(1).await;
         let admin = self.admin();
         let recover = async |lost| {
-            let attempt = || admin.recover_with(lost, Some(3), UploadsChoice::Fail);
+            let attempt = || admin.recover(lost, 3, UploadsChoice::Unspecified);
             until("recovery", || async { attempt().await.is_ok() }).await;
         };
         // The node cannot become ready before its metadata is recovered.

@@ -66,6 +66,7 @@ impl ClusterState {
                  them, or the space to stay below 80 % of its disk",
                 "start that node, add another, or free space",
             ),
+            Stuck::NoRoom if !unfit.is_empty() => ("no other live node can take them", ""),
             Stuck::NoRoom => (
                 "no other live node has the disk space and the open files for them",
                 "let another node join, or free space",
@@ -84,7 +85,7 @@ impl ClusterState {
         let is_lasting = (is_lost || self.active().all(NodeFacts::is_up))
             && !(is_lost && node.is_some_and(|it| self.is_up(it)))
             && stuck != Stuck::Unmeasured
-            && unfit.iter().all(|(_, why)| *why != Unfit::Starting);
+            && unfit.iter().all(|(_, why)| !matches!(why, Unfit::Starting | Unfit::Crashing));
         if !is_lasting {
             return Kind::BalancingWaits.of_cluster(cause).advise(advice);
         }

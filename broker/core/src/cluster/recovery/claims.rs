@@ -83,41 +83,21 @@ impl RecoveryClaims {
     }
 }
 
-/// The node that has kept a claim waiting.
-pub(super) enum Claimant {
-    /// It has a claim.
-    Running(NodeId),
-    /// It is alive, and may have one.
-    Unresponsive(NodeId),
-}
-
 impl<'a> Recovery<'a> {
     /// Handles `NodeService.GetRecoveryClaim`.
     pub fn has_claim(self, group: GroupId) -> bool {
         self.node.inner.recovery_claims.0.lock().contains_key(&group)
     }
 
-    /// Waits until no other node is recovering a group or listing its copies, and claims it.
-    pub(super) async fn claim(self, group: GroupId) -> Result<Claim<'a>, Claimant> {
+    /// Waits until no other node is recovering a group or listing its copies, and claims it. Fails with
+    /// the node that has kept it waiting.
+    pub(super) async fn claim(self, group: GroupId) -> Result<Claim<'a>, NodeId> {
         let lowest_other = || async move { self.other_claimants(group).await.into_keys().next() };
-        let node = match self
-            .node
-            .inner
-            .recovery_claims
-            .acquire(group, self.node.id(), lowest_other)
-            .await
-        {
-            Ok(claim) => return Ok(claim),
-            Err(node) => node,
-        };
-        match self.other_claimants(group).await.get(&node) {
-            Some(false) => Err(Claimant::Unresponsive(node)),
-            Some(true) | None => Err(Claimant::Running(node)),
-        }
+        self.node.inner.recovery_claims.acquire(group, self.node.id(), lowest_other).await
     }
 
     /// Returns the other nodes that may have a claim, and whether each has responded.
-    async fn other_claimants(self, group_id: GroupId) -> BTreeMap<NodeId, bool> {
+    pub(super) async fn other_claimants(self, group_id: GroupId) -> BTreeMap<NodeId, bool> {
         let requests = self.recovery_peers(group_id).into_iter().map(|(id, address)| async move {
             let request = GetRecoveryClaimRequest { group_id };
             let response = self.node.inner.deps.calls.get_recovery_claim(&address, request);

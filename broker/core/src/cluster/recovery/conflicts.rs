@@ -8,7 +8,7 @@ use std::time::Duration;
 use highwater_wire::v1::ReplicaCopy;
 
 use super::copies::FoundCopies;
-use super::salvage::ACCESS_CHANGES;
+use super::salvage::METADATA_LOSSES;
 use super::uploads::plan::{RecoveryPlan, describe_events};
 use super::{LostGroup, recovery_error};
 use crate::cluster::node::Node;
@@ -78,32 +78,29 @@ impl Conflict {
         let Some(offset) = self.offset else { return };
         plan.unchanged_to = plan.unchanged_to.min(offset);
         let candidates = found.candidates();
-        let others = candidates.iter().map(|(copy, _)| *copy);
-        let others = others.filter(|it| self.are_opposed(from, it.node_id));
+        let others = candidates.iter().map(|(copy, _)| *copy).filter(|it| it.node_id != from);
         // A copy that is out of service for another reason may be on either side.
-        let rank = |copy: &&ReplicaCopy| (!copy.is_set_aside, copy.end_offset, copy.last_index);
-        let Some(other) = others.max_by_key(rank) else {
-            return;
-        };
+        let is_out = candidates.iter().any(|(it, _)| it.node_id == from && it.is_set_aside);
+        let is_unknown = is_out && !is_quarantined;
+        // A replica is quarantined for differing from the latest leader.
+        let epoch = |copy: &ReplicaCopy| is_out.then_some(copy.leader_epoch);
+        let rank = |it: &&ReplicaCopy| (!it.is_set_aside, epoch(it), it.end_offset, it.last_index);
+        let opposed = others.clone().filter(|it| is_unknown || self.are_opposed(from, it.node_id));
+        let Some(other) = opposed.max_by_key(rank) else { return };
         let (node, offsets) = (other.node_id, offset..other.end_offset.unsigned_abs());
         plan.warnings.push(if is_metadata {
-            format!("sets aside the conflicting changes on node {node}: {ACCESS_CHANGES}")
+            format!("sets aside the conflicting changes on node {node}: {METADATA_LOSSES}")
         } else if offsets.is_empty() {
             format!("replaces the conflicting replica on node {node}, which has no other events")
         } else {
             format!("sets aside the conflicting {} on node {node}", describe_events(offsets))
         });
-    }
-
-    /// Whether a recovery from `from` leaves the serving majority in place.
-    pub(super) fn keeps_members(
-        &self,
-        lost: &LostGroup,
-        from: NodeId,
-        plan: &RecoveryPlan,
-    ) -> bool {
-        // Both sides of the metadata may have issued the same IDs, which only a recovery skips.
-        self.serving == Some(from) && lost.partition.is_some() && plan.continuation.is_none()
+        // Only a leader compares replicas, so without one, the rest have not been compared.
+        let is_uncompared = |id| self.serving.is_none() && !self.quarantined.contains(&id);
+        let rest = others.map(|it| it.node_id).filter(|id| *id != node);
+        let unknown = rest.filter(|id| is_unknown || is_uncompared(*id));
+        let warn = |id| format!("sets aside the copy on node {id}, which may be on either side");
+        plan.warnings.extend(unknown.map(warn));
     }
 
     /// Replaces the replicas that differ. Their nodes set them aside.

@@ -29,7 +29,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 const LISTING_WAIT: Duration = Duration::from_secs(15);
 /// How long a survey that could not read another replica is shown before it is repeated.
 const SURVEY_RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// How long a node without a copy waits for its metadata, before it counts as unreachable.
+/// How long a node waits for the metadata, which may never arrive without an operator.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -39,6 +39,8 @@ pub(super) enum Holding {
     Copies(Box<GetCopiesResponse>),
     /// It is running, but has not described its copies yet.
     Reading,
+    /// It has a copy, but not the metadata that says of which partition.
+    Unidentified,
     Unreachable,
 }
 
@@ -47,10 +49,12 @@ pub(super) enum Holding {
 pub(super) struct FoundCopies {
     /// The nodes that are still reading.
     pub(super) reading: Vec<NodeId>,
+    /// The nodes that cannot describe their copies without the metadata.
+    pub(super) without_metadata: Vec<NodeId>,
     /// Whether any node has had authorization on.
     pub(super) has_authorization: bool,
     pub(super) replicas: v1::RecoverResponse,
-    /// Describes each node's best copy. Older nodes, which cannot continue from the store, send none.
+    /// Describes each node's best copy.
     pub(super) histories: BTreeMap<NodeId, CopyHistory>,
 }
 
@@ -58,13 +62,9 @@ impl FoundCopies {
     /// Lists the copies on all nodes that respond. It asks every node, not only the group's
     /// holders, because any node may have a replica that was set aside.
     pub(super) async fn find(node: &Node, lost: &LostGroup) -> Self {
-        let others = node.other_nodes();
-        let nodes = others
-            .iter()
-            .map(|(id, address)| (*id, Some(address.as_str())))
-            .chain([(node.id(), None)]);
-        let holdings = nodes.map(|(id, address)| async move {
-            (id, find_holding(node, id, address, lost.group).await)
+        let others = node.other_nodes().into_iter().map(|(id, address)| (id, Some(address)));
+        let holdings = others.chain([(node.id(), None)]).map(|(id, address)| async move {
+            (id, find_holding(node, id, address.as_deref(), lost.group).await)
         });
         Self::new(join_all(holdings).await, &lost.holders)
     }
@@ -79,6 +79,10 @@ impl FoundCopies {
                     found.has_authorization |= response.has_authorization;
                 }
                 Holding::Reading => found.reading.push(id),
+                Holding::Unidentified => {
+                    found.without_metadata.push(id);
+                    found.replicas.silent_node_ids.push(id);
+                }
                 Holding::Unreachable if holders.contains(&id) => {
                     found.replicas.silent_node_ids.push(id)
                 }
@@ -135,6 +139,7 @@ async fn find_holding(
         return match response {
             Some(response) if response.is_reading && clock.monotonic() < deadline => continue,
             Some(response) if response.is_reading => Holding::Reading,
+            Some(response) if response.lacks_metadata => Holding::Unidentified,
             Some(response) if response.awaits_replacement => Holding::Unreachable,
             Some(response) => Holding::Copies(Box::new(response)),
             None if node.is_alive(id) => Holding::Reading,
@@ -146,7 +151,7 @@ async fn find_holding(
 impl Recovery<'_> {
     /// Handles `NodeService.GetCopies`.
     pub async fn get_copies(self, group: GroupId) -> GetCopiesResponse {
-        let (node, readings) = (self.node, &self.node.inner.copy_readings.0);
+        let (node, readings) = (self.node, &self.node.inner.copy_readings);
         let now = node.inner.deps.clock.monotonic();
         let mut reading = {
             let mut readings = readings.lock();
@@ -185,20 +190,21 @@ fn start_reading(node: &Node, group: GroupId) -> Reading {
 
 async fn read(node: &Node, group: GroupId) -> GetCopiesResponse {
     let runs = &node.inner.runs;
-    if group != METADATA_GROUP
-        && (runs.has_gone_back() || runs.is_restored() || !shares_metadata(node, group).await)
-    {
-        return GetCopiesResponse { awaits_replacement: true, ..GetCopiesResponse::default() };
+    let unavailable = GetCopiesResponse { awaits_replacement: true, ..Default::default() };
+    if group != METADATA_GROUP && (runs.has_gone_back() || runs.is_restored()) {
+        return unavailable;
     }
     let own = node.clone();
+    if group != METADATA_GROUP && !shares_metadata(node).await {
+        let has_none = move || own.engine().copies(group).is_ok_and(|copies| copies.is_empty());
+        let lacks_metadata = !node.run_blocking(has_none).await;
+        return GetCopiesResponse { lacks_metadata, ..unavailable };
+    }
     node.run_blocking(move || {
         let described = describe(&own, group).unwrap_or_else(|error| {
             // An empty list would mean that this node has no copy.
-            let copy = v1::ReplicaCopy {
-                node_id: own.id(),
-                damage: error.to_string(),
-                ..Default::default()
-            };
+            let (node_id, damage) = (own.id(), error.to_string());
+            let copy = v1::ReplicaCopy { node_id, damage, ..Default::default() };
             GetCopiesResponse { copies: vec![copy], ..GetCopiesResponse::default() }
         });
         let is_marked =
@@ -209,22 +215,18 @@ async fn read(node: &Node, group: GroupId) -> GetCopiesResponse {
     .await
 }
 
-/// Whether the node's metadata is the cluster's, so that a group ID means the same partition. It
-/// waits for the metadata to arrive, and without a limit if the node may have the best copy.
-async fn shares_metadata(node: &Node, group: GroupId) -> bool {
+/// Whether the node's metadata is the cluster's, so that a group ID means the same partition.
+async fn shares_metadata(node: &Node) -> bool {
     let is_shared = || {
         let replica = node.replica(METADATA_GROUP);
         replica.is_some_and(|it| it.replica_view().is_in_service) && !node.has_abandoned_metadata()
     };
     let clock = &node.inner.deps.clock;
     let deadline = clock.monotonic() + METADATA_TIMEOUT;
-    while !is_shared() {
-        if clock.monotonic() >= deadline && node.engine().lacks_directory(group) {
-            return false;
-        }
+    while !is_shared() && clock.monotonic() < deadline {
         tokio::time::sleep(METADATA_POLL_INTERVAL).await;
     }
-    true
+    is_shared()
 }
 
 /// Describes this node's copies to the node that coordinates a recovery. Blocks.
@@ -250,10 +252,7 @@ fn describe(node: &Node, group: GroupId) -> Result<GetCopiesResponse, StorageErr
         node_id: node.id(),
         leader_epoch: copy.leader_epoch,
         last_index: copy.last_index,
-        end_offset: match group {
-            METADATA_GROUP => 0,
-            _ => i64::try_from(copy.end_offset).unwrap_or(i64::MAX),
-        },
+        end_offset: if group == METADATA_GROUP { 0 } else { copy.end_offset.cast_signed() },
         // A copy that is readable but cannot serve does not count towards a majority.
         is_set_aside: copy.set_aside.is_some()
             || copy.is_incomplete

@@ -47,15 +47,11 @@ pub(super) async fn collect(
     };
     let metadata = node.metadata();
     let active = metadata.active_nodes().map(|active| active.id);
+    let targets = lost.partition.iter().flat_map(arriving);
     let facts = Facts {
         is_metadata: lost.partition.is_none(),
         store: uploads.state(),
-        dead_targets: lost
-            .partition
-            .iter()
-            .flat_map(arriving)
-            .filter(|id| !node.is_alive(*id))
-            .collect(),
+        dead_targets: targets.filter(|id| !node.is_alive(*id)).collect(),
         awaited: active.filter(|id| found.replicas.silent_node_ids.contains(id)).collect(),
         found,
         voters,

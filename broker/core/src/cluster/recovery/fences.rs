@@ -52,16 +52,10 @@ impl FenceSet {
         let allows = |raft_group, from: ReplicaId, to: ReplicaId| {
             from.min(to) >= self.get(raft_group).first_replica_id
         };
-        batch.messages.retain(|envelope| {
-            envelope
-                .message
-                .as_ref()
-                .is_none_or(|message| allows(envelope.group_id, message.from, message.to))
-        });
-        batch.appended.retain(|ack| allows(ack.group_id, ack.from_replica, ack.to_replica));
-        batch
-            .quiesces
-            .retain(|quiesce| allows(quiesce.group_id, quiesce.from_replica, quiesce.to_replica));
+        let PeerBatch { messages, appended, quiesces, .. } = batch;
+        messages.retain(|it| it.message.iter().all(|raft| allows(it.group_id, raft.from, raft.to)));
+        appended.retain(|it| allows(it.group_id, it.from_replica, it.to_replica));
+        quiesces.retain(|it| allows(it.group_id, it.from_replica, it.to_replica));
     }
 }
 

@@ -55,10 +55,9 @@ impl Fencing<'_> {
         let mut queried = BTreeSet::new();
         loop {
             // Responses may reveal more nodes and newer addresses.
-            let known =
-                self.node.other_nodes().into_values().chain(self.node.inner.config.seeds.clone());
-            let new: Vec<String> =
-                known.filter(|address| queried.insert(address.clone())).collect();
+            let (members, seeds) = (self.node.other_nodes(), self.node.inner.config.seeds.clone());
+            let known = members.into_values().chain(seeds);
+            let new = Vec::from_iter(known.filter(|address| queried.insert(address.clone())));
             if new.is_empty() {
                 break;
             }
@@ -89,10 +88,7 @@ impl Fencing<'_> {
     /// Spreads fences and polls for them until the node stops.
     pub(crate) async fn fence_loop(self) {
         let work = async { futures::join!(self.spread_fences(), self.poll_unresponsive_nodes()) };
-        tokio::select! {
-            _ = work => {}
-            () = self.node.inner.cancel.cancelled() => {}
-        }
+        self.node.inner.cancel.run_until_cancelled(work).await;
     }
 
     async fn spread_fences(self) {

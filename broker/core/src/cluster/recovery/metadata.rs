@@ -4,38 +4,31 @@
 //! commits `RecoverMetadata` before any other command. After a crash, it repeats that commit. Every
 //! other node then replaces its replica with the one that `RecoverMetadata` assigned to it.
 
+use std::sync::Arc;
+
 use highwater_storage::Identity;
 use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{JoinClusterResponse, RecoverMetadata};
 
-use super::{Recovery, recovery_error};
+use super::{Recovery, internal, recovery_error};
 use crate::cluster::peer::PeerState;
 use crate::cluster::proposals::commands::command;
-use crate::cluster::recovery::repair::RepairError;
 use crate::cluster::view::authorization_marker;
-use crate::cluster::{METADATA_GROUP, NodeId, ReplicaId};
+use crate::cluster::{METADATA_GROUP, ReplicaId};
 use crate::error::BrokerError;
-use crate::findings::format_list;
 
 impl Recovery<'_> {
     /// Fails if any running node is too old to support the recovery.
     pub(super) fn check_versions_for_recovery(self) -> Result<(), BrokerError> {
         let alive = self.node.other_nodes().into_keys().filter(|node| self.node.is_alive(*node));
         let levels = alive.map(|node| (node, self.node.inner.peers.level(node)));
-        let levels = levels.chain([(self.node.id(), self.node.inner.deps.feature_level)]);
-        let too_old: Vec<NodeId> = levels
-            .filter(|(_, level)| *level < feature_level::PAUSED_CLEANUP)
-            .map(|(node, _)| node)
-            .collect();
-        if too_old.is_empty() {
-            return Ok(());
-        }
+        let mut levels = levels.chain([(self.node.id(), self.node.inner.deps.feature_level)]);
+        let needed = feature_level::PAUSED_CLEANUP;
+        let Some((too_old, _)) = levels.find(|(_, level)| *level < needed) else { return Ok(()) };
         Err(recovery_error(format!(
-            "recovering the metadata needs feature level {}, and node {} runs an older version; \
-             upgrade or stop it first",
-            feature_level::PAUSED_CLEANUP,
-            format_list(&too_old)
+            "recovering the metadata needs feature level {needed}, and node {too_old} runs an older \
+             version; upgrade or stop it first"
         )))
     }
 
@@ -60,11 +53,8 @@ impl Recovery<'_> {
     /// Whether this node is the source of a recovery whose command it has not applied.
     fn has_unfinished_recovery(self) -> bool {
         let id_floor = self.node.inner.fences.get(METADATA_GROUP).first_replica_id;
-        self.node.has_abandoned_metadata()
-            && self
-                .node
-                .replica(METADATA_GROUP)
-                .is_some_and(|replica| replica.replica_id() == id_floor)
+        let own = self.node.replica(METADATA_GROUP).map(|replica| replica.replica_id());
+        self.node.has_abandoned_metadata() && own == Some(id_floor)
     }
 
     /// Commits the command that ends a recovery. Safe to repeat.
@@ -83,15 +73,12 @@ impl Recovery<'_> {
             nodes: nodes.into_iter().map(|(_, node)| node).collect(),
             metadata_index: metadata.applied_index,
         };
-        let node = self.node.clone();
-        let saved = self.node.run_blocking(move || node.inner.membership.joined.save(joined)).await;
-        saved.map_err(|error| BrokerError::Internal(error.to_string()))?;
-        let node = self.node.clone();
-        let marked = self.node.run_blocking(move || {
-            authorization_marker::exists(&*node.inner.deps.disk, &node.inner.config.data_dir)
+        let inner = Arc::clone(&self.node.inner);
+        let saved = self.node.run_blocking(move || {
+            inner.membership.joined.save(joined)?;
+            authorization_marker::exists(&*inner.deps.disk, &inner.config.data_dir)
         });
-        let keeps_authorization =
-            marked.await.map_err(|error| BrokerError::Internal(error.to_string()))?;
+        let keeps_authorization = saved.await.map_err(internal)?;
         let recover = RecoverMetadata {
             node_id: self.node.id(),
             id_floor,
@@ -167,10 +154,6 @@ impl Recovery<'_> {
         self.node.inner.fences.record_removed(removed.copied());
         self.node.fencing().save_fences().await.map_err(|error| error.to_string())?;
         self.node.repairs().save_metadata_replica(joined, abandoned).await?;
-        self.node
-            .repairs()
-            .install_new_metadata_replica()
-            .await
-            .map_err(|(RepairError::Transient(why) | RepairError::Permanent(why))| why)
+        self.node.repairs().install_new_metadata_replica().await
     }
 }

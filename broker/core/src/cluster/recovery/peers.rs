@@ -7,8 +7,8 @@ use crate::cluster::peer::PeerError;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Returns the response of `node`, or `None` if it is dead or too old for the call. Fails with its ID
-/// if it is running, but has not responded.
+/// Returns the response of `node`, or `None` if it is dead. Fails with its ID if it is running, but
+/// has not responded.
 pub(super) async fn ask<T>(
     node: NodeId,
     call: impl Future<Output = Result<T, PeerError>>,
@@ -16,7 +16,6 @@ pub(super) async fn ask<T>(
 ) -> Result<Option<T>, NodeId> {
     match tokio::time::timeout(RESPONSE_TIMEOUT, call).await {
         Ok(Ok(response)) => Ok(Some(response)),
-        Ok(Err(error)) if error.is_unimplemented() => Ok(None),
         _ if is_alive(node) => Err(node),
         _ => Ok(None),
     }
@@ -29,13 +28,11 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_dead_or_older_node_may_fail_to_respond() {
+    async fn only_a_dead_node_may_fail_to_respond() {
         let unreachable = || PeerError::Unreachable { address: String::new(), why: String::new() };
         for (is_alive, silent) in [(true, Err(2)), (false, Ok(None))] {
             assert_eq!(ask::<()>(2, pending(), |_| is_alive).await, silent);
             assert_eq!(ask::<()>(2, ready(Err(unreachable())), |_| is_alive).await, silent);
-            let older = ready(Err(PeerError::unimplemented("")));
-            assert_eq!(ask::<()>(2, older, |_| is_alive).await, Ok(None));
             assert_eq!(ask(2, ready(Ok(7)), |_| is_alive).await, Ok(Some(7)));
         }
     }

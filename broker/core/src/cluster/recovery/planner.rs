@@ -117,11 +117,8 @@ pub(super) fn decide(facts: &Facts) -> Decision {
             plan.warnings.push(warning.to_owned());
         }
         if facts.conflict.is_none() {
-            let others = candidates.iter().map(|(other, _)| *other);
-            plan.more_complete = others
-                .filter(|other| rank(other) > rank(copy))
-                .map(|other| other.node_id)
-                .collect();
+            let better = candidates.iter().filter(|(other, _)| rank(other) > rank(copy));
+            plan.more_complete = better.map(|(other, _)| other.node_id).collect();
             plan.more_complete.sort_unstable();
         }
         // Committed offsets are rewound to there.
@@ -154,6 +151,12 @@ fn rank(copy: &ReplicaCopy) -> (u64, u64) {
 impl Facts {
     /// Fails while the group has a leader or could elect one.
     fn need(&self) -> Result<Need, String> {
+        if !self.found.without_metadata.is_empty() {
+            return Err(format!(
+                "node {} has a copy, but not the cluster's metadata; 'cluster health' with that node as --server shows why. To give its copy up, stop it",
+                format_list(&self.found.without_metadata)
+            ));
+        }
         if self.conflict.is_some() {
             return Ok(Need::Lost);
         }
@@ -176,11 +179,10 @@ impl Facts {
         let can_vote = |copy: &&ReplicaCopy| {
             self.voters.includes(copy) && copy.damage.is_empty() && !copy.is_set_aside
         };
-        let mut voting = Vec::from_iter(
-            self.found.replicas.copies.iter().filter(can_vote).map(|copy| copy.node_id),
-        );
+        let voting = self.found.replicas.copies.iter().filter(can_vote);
+        let mut voting = Vec::from_iter(voting.map(|copy| copy.node_id));
         voting.sort_unstable();
-        if voting.len() <= self.voters.count() / 2 {
+        if voting.len() <= self.voters.nodes.len() / 2 {
             return Ok(());
         }
         Err(format!(

@@ -15,8 +15,7 @@ use highwater_wire::shell;
 use highwater_wire::v1::QuarantinedReplica;
 use tokio::sync::Semaphore;
 
-pub(crate) use self::plan::RepairError;
-use self::plan::{Action, FetchFailure, PlanInput, plan};
+use self::plan::{FetchFailure, RepairError};
 use super::{Repairs, sources};
 use crate::backoff::Backoff;
 use crate::cluster::node::Node;
@@ -55,7 +54,7 @@ fn remedy(node: &Node, group: GroupId) -> String {
 impl Repairs<'_> {
     /// Repairs corrupt replicas, a few at a time, until the node stops.
     pub(crate) async fn repair_loop(self) {
-        let slots = Semaphore::new(REPAIRS_MAX);
+        let (slots, replicas) = (Semaphore::new(REPAIRS_MAX), &self.node.inner.replicas);
         let mut in_progress = BTreeSet::new();
         let mut repairs = FuturesUnordered::new();
         let mut reopen_backoff = Backoff::new(POLL_INTERVAL, REOPEN_BACKOFF_MAX);
@@ -64,29 +63,20 @@ impl Repairs<'_> {
             tokio::select! {
                 () = self.node.inner.cancel.cancelled() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {
-                    let (out, damaged) = (self.node.inner.replicas.out_of_service(), self.node.inner.replicas.damaged());
+                    let (out, damaged) = (replicas.out_of_service(), replicas.damaged());
+                    let started = plan::start_repairs(&mut in_progress, &out, damaged);
+                    repairs.extend(started.into_iter().map(|it| self.repair_until_done(it, &slots)));
                     reopen_in = reopen_in.saturating_sub(POLL_INTERVAL);
-                    let may_reopen = reopen_in.is_zero();
                     if !out.values().any(|state| state.is_transient) {
                         reopen_backoff.reset();
-                    } else if may_reopen {
+                    } else if reopen_in.is_zero() {
                         reopen_in = reopen_backoff.next_delay();
-                    }
-                    for action in plan(&PlanInput { out: &out, damaged: &damaged, in_progress: &in_progress }) {
-                        match action {
-                            Action::Release(group) => drop(in_progress.remove(&group)),
-                            Action::Repair(group) => {
-                                in_progress.insert(group);
-                                repairs.push(self.repair_until_done(group, &slots));
-                            }
-                            Action::Reopen(group) if may_reopen => self.retry_opening(group).await,
-                            Action::Reopen(_) => {}
+                        for (group, _) in out.iter().filter(|(_, state)| state.is_transient) {
+                            self.retry_opening(*group).await;
                         }
                     }
                 }
-                Some(group) = repairs.next() => {
-                    in_progress.remove(&group);
-                }
+                Some(group) = repairs.next() => drop(in_progress.remove(&group)),
             }
         }
     }
@@ -137,7 +127,9 @@ impl Repairs<'_> {
         loop {
             let lock = self.node.inner.replicas.lock(group).await;
             let outcome = match self.is_replaced(group) {
-                true if group == METADATA_GROUP => self.install_new_metadata_replica().await,
+                true if group == METADATA_GROUP => {
+                    self.install_new_metadata_replica().await.map_err(RepairError::Transient)
+                }
                 true => Ok(()),
                 false => self.repair(group, slots).await,
             };
@@ -180,10 +172,8 @@ impl Repairs<'_> {
                     format!("{blocker}; if no other replica can lead, {SALVAGE_REMEDY}")
                 }
             };
-            self.node
-                .inner
-                .replicas
-                .set_repair_status(group, format!("not possible: {why}; {next}"));
+            let status = format!("not possible: {why}; {next}");
+            self.node.inner.replicas.set_repair_status(group, status);
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }

@@ -6,9 +6,8 @@
 use highwater_wire::internal::{JoinClusterRequest, JoinClusterResponse};
 
 use super::Repairs;
-use super::repair::RepairError;
 use crate::cluster::metadata::Metadata;
-use crate::cluster::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
+use crate::cluster::{GroupId, METADATA_GROUP, ReplicaId};
 
 impl Repairs<'_> {
     /// Requests a replacement for the local replica. The error describes what blocks the
@@ -53,19 +52,14 @@ impl Repairs<'_> {
         if !self.is_replaced(METADATA_GROUP) {
             self.request_metadata_replica().await?;
         }
-        match self.install_new_metadata_replica().await {
-            Ok(()) => Ok(()),
-            Err(RepairError::Transient(why) | RepairError::Permanent(why)) => Err(why),
-        }
+        self.install_new_metadata_replica().await
     }
 
     /// Requests a new metadata replica. Returns once the new replica id is committed and saved
     /// locally.
     async fn request_metadata_replica(self) -> Result<(), String> {
         if !self.node.inner.config.replace_damaged {
-            return Err("cluster.replace_damaged is off: stop the node, delete its data directory and let it join again with \
-                 'broker-cli cluster add-node'"
-                .to_owned());
+            return Err("cluster.replace_damaged is off: restart the node with it on".to_owned());
         }
         self.node.inner.replicas.check_replacement_interval(METADATA_GROUP)?;
         let lost = self.own_metadata_replica().ok_or("the id of the lost replica is unknown")?;
@@ -81,16 +75,19 @@ impl Repairs<'_> {
         if others.is_empty() {
             return Err("no other node has a copy".to_owned());
         }
+        let is_newer = |it: &JoinClusterResponse| {
+            it.cluster_id == cluster_id
+                && it.node_id == own.node_id
+                && it.metadata_replica_id > lost
+        };
         let mut errors = Vec::new();
         for (node, address) in others {
             let node_image = Some(own.clone());
             let request =
                 JoinClusterRequest { node: node_image, replaces_metadata_replica_id: lost };
             match self.node.inner.deps.calls.join_cluster(&address, request).await {
-                Ok(joined) if is_newer(&joined, &cluster_id, self.node.id(), lost) => return Ok(joined),
-                Ok(_) => errors.push(format!(
-                    "node {node} does not support replacing a replica of the metadata group; upgrade all nodes"
-                )),
+                Ok(joined) if is_newer(&joined) => return Ok(joined),
+                Ok(_) => errors.push(format!("node {node} has assigned no newer replica")),
                 Err(error) => errors.push(format!("node {node}: {error}")),
             }
         }
@@ -111,33 +108,28 @@ impl Repairs<'_> {
         let saved = self.node.run_blocking(move || node.inner.membership.joined.save(joined)).await;
         saved.map_err(|error| error.to_string())?;
         self.node.inner.replicas.record_replacement(METADATA_GROUP);
-        tracing::warn!(
-            lost,
-            new,
-            "replacing this node's metadata replica, which is unrepairable or obsolete"
-        );
+        tracing::warn!(lost, new, "replacing an unrepairable or obsolete metadata replica");
         Ok(())
     }
 
     /// Sets the old metadata replica aside, and opens the one most recently assigned to this node.
     /// The caller holds the directory's lock.
-    pub(crate) async fn install_new_metadata_replica(self) -> Result<(), RepairError> {
-        let failed = |why: String| RepairError::Transient(why);
+    pub(crate) async fn install_new_metadata_replica(self) -> Result<(), String> {
         let has_directory = !self.node.engine().lacks_directory(METADATA_GROUP);
         if has_directory && !self.is_replaced(METADATA_GROUP) {
             // It would start again under its ID, without what it has voted for and acknowledged.
-            return Err(failed("no newer replica is assigned to this node".into()));
+            return Err("no newer replica is assigned to this node".into());
         }
         // The new replica starts behind the old one, so the node is no longer caught up.
         self.node.inner.membership.set_registered(false);
         if has_directory {
             let to = self.node.engine().set_aside(METADATA_GROUP).await;
-            let to = to.map_err(|error| failed(error.to_string()))?;
+            let to = to.map_err(|error| error.to_string())?;
             tracing::warn!(to = %to.display(), "set aside the old metadata replica");
         }
         let node = self.node.clone();
         let opened = self.node.run_blocking(move || node.open_metadata()).await;
-        opened.map_err(|error| failed(error.to_string()))?;
+        opened.map_err(|error| error.to_string())?;
         self.node.inner.replicas.clear_out_of_service(METADATA_GROUP);
         Ok(())
     }
@@ -152,9 +144,4 @@ impl Repairs<'_> {
         let mut members = voters.into_iter().chain(learners);
         members.find(|(_, node)| *node == self.node.id()).map(|(replica, _)| replica)
     }
-}
-
-/// Whether a response assigns this node a newer replica than `lost`.
-fn is_newer(joined: &JoinClusterResponse, cluster_id: &str, node: NodeId, lost: ReplicaId) -> bool {
-    joined.cluster_id == cluster_id && joined.node_id == node && joined.metadata_replica_id > lost
 }

@@ -13,9 +13,9 @@ const RANGES_NAMED_MAX: usize = 8;
 /// The most gaps of one recovery that the metadata keeps.
 const GAPS_RECORDED_MAX: usize = 64;
 
-/// What the loss of changes to the metadata may mean for access.
-pub(super) const ACCESS_CHANGES: &str =
-    "revoked users and keys may be valid again; check 'broker-cli user list' at once";
+/// What the loss of changes to the metadata may mean.
+pub(super) const METADATA_LOSSES: &str = "newer topics are set aside with their events, and revoked \
+    users and keys may be valid again; check 'broker-cli user list' at once";
 
 /// What a salvage does.
 #[derive(Clone, Debug, Default)]
@@ -31,11 +31,8 @@ impl SalvagePlan {
     pub(super) fn gaps(&self) -> Vec<LostOffsets> {
         let mut gaps = [self.lost.as_slice(), &self.withheld].concat();
         gaps.sort_unstable_by_key(|gap| gap.start);
-        if let (Some(&LostOffsets { end, .. }), true) =
-            (gaps.last(), gaps.len() > GAPS_RECORDED_MAX)
-        {
-            gaps.truncate(GAPS_RECORDED_MAX);
-            gaps[GAPS_RECORDED_MAX - 1].end = end;
+        if let Some(last) = gaps.split_off(GAPS_RECORDED_MAX.min(gaps.len())).last() {
+            gaps[GAPS_RECORDED_MAX - 1].end = last.end;
         }
         gaps
     }
@@ -100,10 +97,7 @@ pub(super) fn amend_metadata(plan: &mut RecoveryPlan, survey: &SalvageSurvey) {
         time_ms => format!("after {}", rfc3339(time_ms)),
     };
     plan.warnings.push(if survey.lacks_tail {
-        format!(
-            "loses all changes to the metadata {since}: newer topics are set aside, and \
-             {ACCESS_CHANGES}"
-        )
+        format!("loses all changes to the metadata {since}: {METADATA_LOSSES}")
     } else {
         "rewrites the damaged replica, and loses no change".to_owned()
     });

@@ -162,12 +162,9 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
         }
         Some(Request::Read(v1::ReadSetAsideRequest { directory, offset, .. })) => {
             let group = engine.retired_group(&directory, is_retired).map_err(failed)?;
-            let group = group.filter(|group| *group != METADATA_GROUP).ok_or_else(|| {
-                invalid(
-                    "directory",
-                    format!("node {} has no such copy; it may have been moved", node.id()),
-                )
-            })?;
+            let why = format!("node {} has no such copy; it may have been moved", node.id());
+            let group =
+                group.filter(|it| *it != METADATA_GROUP).ok_or(invalid("directory", why))?;
             let copy = engine.retired_copy(group, &directory).map_err(failed)?;
             let from = u64::try_from(offset)
                 .map_err(|_| invalid("offset", "must not be negative".into()))?;
@@ -176,10 +173,9 @@ fn inspect(node: &Node, request: Option<Request>) -> Result<InspectSetAsideRespo
             (page.batches, page.next_offset) =
                 (read.batches, read.next_offset.map(u64::cast_signed));
             for offsets in read.damaged {
-                let mut damaged = v1::LostOffsets::default();
+                let damaged = page.damaged.push_mut(v1::LostOffsets::default());
                 (damaged.start, damaged.end) =
                     (offsets.start.cast_signed(), offsets.end.cast_signed());
-                page.damaged.push(damaged);
             }
         }
         Some(Request::Delete(_)) | None => return Err(invalid("request", "is required".into())),
@@ -257,9 +253,7 @@ fn add_offsets(
                 let offsets = gap.start.unsigned_abs()..gap.end.unsigned_abs();
                 // One flipped bit loses a whole batch, whose other events are intact.
                 let has_several = offsets.end - offsets.start > 1;
-                if node.engine().has_events(copy, offsets.clone())?
-                    || (has_several && node.engine().has_damage(copy, offsets)?)
-                {
+                if node.engine().has_events(copy, offsets, has_several)? {
                     described.gaps.push(gap);
                 }
             }
@@ -267,7 +261,7 @@ fn add_offsets(
             // Without the copy's epoch, only its events show whether a recovery concerns it.
             let mut truncated = history.truncated_since(state.group_id, epoch);
             if let (Some(offset), None) = (truncated, end)
-                && !node.engine().has_events(copy, offset..u64::MAX)?
+                && !node.engine().has_events(copy, offset..u64::MAX, false)?
             {
                 (truncated, described.has_unknown_gaps) = (None, true);
             }

@@ -60,16 +60,12 @@ impl Uploads {
         let mut unverified = objects.as_slice();
         let verify = async {
             while let [object, rest @ ..] = unverified {
-                let is_intact =
-                    match store.get(&object.name.key(&stored.directory, Kind::Object)).await {
-                        Ok(bytes) => Object::decode(object, &bytes).is_ok(),
-                        Err(error)
-                            if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Corrupt) =>
-                        {
-                            false
-                        }
-                        Err(_) => return,
-                    };
+                let key = object.name.key(&stored.directory, Kind::Object);
+                let is_intact = match store.get(&key).await.map_err(|error| error.kind) {
+                    Ok(bytes) => Object::decode(object, &bytes).is_ok(),
+                    Err(ErrorKind::NotFound | ErrorKind::Corrupt) => false,
+                    Err(_) => return,
+                };
                 history.missing.extend((!is_intact).then_some(*object));
                 unverified = rest;
             }
@@ -107,18 +103,14 @@ impl Uploads {
     }
 
     pub(super) fn describe(&self, response: &mut v1::RecoveryServiceRecoverResponse) {
-        match self {
-            Self::None => {}
-            Self::Unknown { why, .. } => response.store_error.clone_from(why),
-            Self::Found(_, stored) => {
-                response.uploaded = stored.histories.first().map(|history| {
-                    let mut copy = v1::UploadedCopy::default();
-                    copy.start_offset = history.offsets().start.cast_signed();
-                    copy.end_offset = history.offsets().end.cast_signed();
-                    (copy.bytes, copy.leader_epoch) = (history.bytes(), history.last_epoch());
-                    copy
-                });
-            }
+        if let Self::Unknown { why, .. } = self {
+            response.store_error.clone_from(why);
+        }
+        if let Some(history) = self.newest() {
+            let copy = response.uploaded.insert(v1::UploadedCopy::default());
+            copy.start_offset = history.offsets().start.cast_signed();
+            copy.end_offset = history.offsets().end.cast_signed();
+            (copy.bytes, copy.leader_epoch) = (history.bytes(), history.last_epoch());
         }
     }
 }

@@ -46,10 +46,6 @@ impl Voters {
         }
     }
 
-    pub(super) fn count(&self) -> usize {
-        self.nodes.len()
-    }
-
     /// Whether a voter has the copy. An empty one was just created, and an older one is fenced.
     pub(super) fn includes(&self, copy: &ReplicaCopy) -> bool {
         self.nodes.contains(&copy.node_id)
@@ -69,7 +65,7 @@ impl Voters {
             has_tail && self.includes(copy)
         });
         let ends = Vec::from_iter(known.map(|(copy, _)| (copy.leader_epoch, copy.last_index)));
-        let is_enough = !self.is_moving && ends.len() >= self.count().div_ceil(2);
+        let is_enough = !self.is_moving && ends.len() >= self.nodes.len().div_ceil(2);
         ends.into_iter().max().filter(|_| is_enough)
     }
 }

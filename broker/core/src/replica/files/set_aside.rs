@@ -7,6 +7,7 @@ use highwater_storage::{Disk, StorageError};
 use highwater_wire::internal::ReplicaState;
 
 use super::directories::{SET_ASIDE, intact_state};
+use super::staging::io;
 use crate::ids::METADATA_GROUP;
 use crate::replica::Engine;
 
@@ -40,12 +41,9 @@ impl Engine {
     /// Returns the copies' directories, relative to the data directory, and their Raft groups.
     pub(crate) fn set_aside_directories(&self) -> Result<Vec<(u64, String)>, StorageError> {
         let path = self.inner.config.dir.join(SET_ASIDE);
-        let names = self.disk().list(&path);
-        let names = names.map_err(|source| StorageError::Io { operation: "list", path, source })?;
-        let copies = names
-            .iter()
-            .filter_map(|name| Some((group_of_copy(name)?, format!("{SET_ASIDE}/{name}"))));
-        Ok(copies.collect())
+        let names = self.disk().list(&path).map_err(io("list", &path))?;
+        let copy = |name: &String| Some((group_of_copy(name)?, format!("{SET_ASIDE}/{name}")));
+        Ok(names.iter().filter_map(copy).collect())
     }
 
     /// Measures the copies that are not among the `known` ones, since a copy never changes. Those of
@@ -66,8 +64,7 @@ impl Engine {
     pub(crate) fn delete_set_aside(&self, directory: &str) -> Result<(), StorageError> {
         let path = self.inner.config.dir.join(directory);
         tracing::info!(directory, "deleting a copy that was set aside");
-        let removed = self.disk().remove_dir_all(&path);
-        removed.map_err(|source| StorageError::Io { operation: "remove", path, source })
+        self.disk().remove_dir_all(&path).map_err(io("remove", &path))
     }
 
     /// Deletes the copies whose directory and state make them `is_obsolete`. Returns the first error,

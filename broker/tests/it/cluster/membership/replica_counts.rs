@@ -1,6 +1,8 @@
 //! Internal topics follow the cluster's size, and recovered partitions regain their replicas.
 
-use highwater_client::{Admin, Lost};
+use highwater_client::Admin;
+use highwater_client::recovery::Lost;
+use highwater_client::recovery::UploadsChoice::Unspecified;
 
 use super::*;
 
@@ -70,7 +72,7 @@ async fn recovered_partition_is_a_problem_until_it_has_its_replicas_or_a_lower_f
     until("failure detection", async || (2..=3).all(|id| !nodes.broker(0).node().is_alive(id)))
         .await;
     for lost in [Lost::Metadata, Lost::Partition("orders", 0)] {
-        until("the recovery", async || admin.recover(lost, 1).await.is_ok()).await;
+        until("the recovery", async || admin.recover(lost, 1, Unspecified).await.is_ok()).await;
     }
     for dead in [2, 3] {
         remove(&nodes, 0, dead).await.unwrap();
@@ -111,8 +113,10 @@ async fn health_leads_from_a_wiped_disk_to_the_recovery_of_its_only_replica() {
     nodes.all_ready().await;
     until_problem(&admin, "orders/0 has permanently lost 1 of 1", true).await;
     assert_eq!(admin.health().await.unwrap().leaderless_partitions, 1);
-    until("the recovery", async || admin.recover(Lost::Partition("orders", 0), 3).await.is_ok())
-        .await;
+    until("the recovery", async || {
+        admin.recover(Lost::Partition("orders", 0), 3, Unspecified).await.is_ok()
+    })
+    .await;
     set_factor(&nodes, "orders", 3).await;
     assert_eq!(settled_replicas(&nodes, "orders").await, [3]);
     // The new replicas can elect a leader only if they have received the membership.

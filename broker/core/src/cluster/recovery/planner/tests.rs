@@ -16,6 +16,7 @@ fn parse_holding(node_id: NodeId, text: &str) -> Holding {
         let (name, value) = property.split_once(' ').unwrap_or((property, ""));
         match name {
             "reading" => return Holding::Reading,
+            "unidentified" => return Holding::Unidentified,
             "unreachable" => return Holding::Unreachable,
             "absent" => return Holding::Copies(Box::default()),
             "end" => {

@@ -10,28 +10,6 @@ use crate::cluster::out_of_service::OutOfService;
 use crate::cluster::{GroupId, NodeId};
 use crate::replica::ReplicaError;
 
-/// The state of the local replicas, as input to [`plan`].
-pub(super) struct PlanInput<'a> {
-    /// Replicas that are closed and unusable.
-    pub(super) out: &'a LiteMap<GroupId, OutOfService>,
-    /// Corrupt replicas, whether closed yet or not.
-    pub(super) damaged: &'a [GroupId],
-    /// Replicas that are under repair or waiting for a replacement.
-    pub(super) in_progress: &'a BTreeSet<GroupId>,
-}
-
-/// A step for the repair loop to execute.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    /// Stops tracking a replica that is back in service or removed, so that it can be repaired
-    /// again.
-    Release(GroupId),
-    /// Starts a repair.
-    Repair(GroupId),
-    /// Retries opening a replica that failed with an I/O error.
-    Reopen(GroupId),
-}
-
 /// Why a repair failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum RepairError {
@@ -53,21 +31,16 @@ pub(super) enum FetchFailure {
     Rejected(String),
 }
 
-/// Returns the actions to take now. Each pass plans from scratch.
-pub(super) fn plan(input: &PlanInput<'_>) -> Vec<Action> {
-    let is_out = |group: &GroupId| input.out.contains_key(group);
-    let released = input.in_progress.iter().copied().filter(|group| !is_out(group));
-    let mut actions: Vec<Action> = released.map(Action::Release).collect();
-    let mut seen = BTreeSet::new();
-    for group in input.damaged {
-        // A replica that is being closed is listed twice.
-        if seen.insert(*group) && !(input.in_progress.contains(group) && is_out(group)) {
-            actions.push(Action::Repair(*group));
-        }
-    }
-    let transient = input.out.iter().filter(|(_, out)| out.is_transient);
-    actions.extend(transient.map(|(group, _)| Action::Reopen(*group)));
-    actions
+/// Returns the `damaged` replicas whose repair starts now, and adds them to `in_progress`. One that
+/// is no longer `out` of service has been repaired or replaced, and may be damaged again.
+pub(super) fn start_repairs(
+    in_progress: &mut BTreeSet<GroupId>,
+    out: &LiteMap<GroupId, OutOfService>,
+    mut damaged: Vec<GroupId>,
+) -> Vec<GroupId> {
+    in_progress.retain(|group| out.contains_key(group));
+    damaged.retain(|group| in_progress.insert(*group));
+    damaged
 }
 
 /// Returns the other `holders` whose addresses are known.
@@ -128,7 +101,6 @@ pub(super) fn classify_reopen_failure(error: &ReplicaError) -> Result<(), Repair
 mod tests {
     use std::io::ErrorKind;
 
-    use super::Action::{Release, Reopen, Repair};
     use super::*;
 
     fn corrupt() -> ReplicaError {
@@ -140,34 +112,33 @@ mod tests {
     }
 
     #[test]
-    fn corruption_is_repaired_once_and_io_errors_are_retried() {
-        let planned = |out: Option<ReplicaError>, damaged: &[GroupId], in_progress: &[GroupId]| {
-            let out = out.iter().map(|error| (7, OutOfService::new(error))).collect();
-            plan(&PlanInput {
-                out: &out,
-                damaged,
-                in_progress: &in_progress.iter().copied().collect(),
-            })
+    fn corruption_is_repaired_once() {
+        let started = |is_out: bool, damaged: &[GroupId], in_progress: &[GroupId]| {
+            let out = is_out.then(|| (7, OutOfService::new(&corrupt()))).into_iter().collect();
+            start_repairs(&mut in_progress.iter().copied().collect(), &out, damaged.to_vec())
         };
-        let (full, denied) = (ErrorKind::StorageFull, ErrorKind::PermissionDenied);
-        for (case, planned, expected) in [
-            ("healthy", planned(None, &[], &[]), vec![]),
-            ("damaged at the start", planned(Some(corrupt()), &[7], &[]), vec![Repair(7)]),
-            ("damaged in service", planned(None, &[7, 8], &[]), vec![Repair(7), Repair(8)]),
-            ("listed twice", planned(Some(corrupt()), &[7, 7], &[]), vec![Repair(7)]),
-            ("being repaired", planned(Some(corrupt()), &[7, 8], &[7]), vec![Repair(8)]),
-            ("replaced", planned(None, &[], &[7]), vec![Release(7)]),
-            ("replaced and damaged again", planned(None, &[7], &[7]), vec![Release(7), Repair(7)]),
-            ("a full disk", planned(Some(failing(full)), &[], &[]), vec![Reopen(7)]),
-            ("wrong ownership", planned(Some(failing(denied)), &[], &[]), vec![Reopen(7)]),
-            (
-                "an invalid state",
-                planned(Some(ReplicaError::State("gone".into())), &[], &[]),
-                vec![],
-            ),
+        for (case, started, expected) in [
+            ("damaged at the start", started(true, &[7], &[]), vec![7]),
+            ("damaged in service", started(false, &[7, 8], &[]), vec![7, 8]),
+            ("listed twice while it is closed", started(true, &[7, 7], &[]), vec![7]),
+            ("being repaired", started(true, &[7, 8], &[7]), vec![8]),
+            ("replaced", started(false, &[], &[7]), vec![]),
+            ("replaced and damaged again", started(false, &[7], &[7]), vec![7]),
         ] {
-            assert_eq!(planned, expected, "{case}");
+            assert_eq!(started, expected, "{case}");
         }
+    }
+
+    #[test]
+    fn only_io_errors_are_retried() {
+        let is_retried = |error| OutOfService::new(&error).is_transient;
+        assert!(
+            [ErrorKind::StorageFull, ErrorKind::PermissionDenied]
+                .map(failing)
+                .into_iter()
+                .all(is_retried)
+        );
+        assert!(![corrupt(), ReplicaError::State("gone".into())].into_iter().any(is_retried));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use highwater_wire::v1::UploadsChoice;
 
 use crate::cluster::NodeId;
 use crate::cluster::recovery::salvage::SalvagePlan;
+use crate::findings::count;
 use crate::replica::RemotePointer;
 
 /// Returns the lowest offset to which a recovery after a leader epoch has truncated the partition.
@@ -193,11 +194,8 @@ impl RecoveryPlan {
         if later.is_empty() {
             return;
         }
-        let (objects, bytes) = (later.len(), later.iter().sum::<u64>());
-        let what = match objects {
-            1 => format!("1 uploaded object ({bytes} bytes)"),
-            _ => format!("{objects} uploaded objects ({bytes} bytes)"),
-        };
+        let bytes: u64 = later.iter().sum();
+        let what = format!("{} ({bytes} bytes)", count(later.len(), "uploaded object"));
         self.warnings.push(format!("abandons {what} that no readable manifest lists"));
         if stored.has_lost_manifest(known) {
             self.obstacle = Some(format!(
@@ -307,6 +305,6 @@ impl RecoveryPlan {
 pub(in crate::cluster) fn describe_events(Range { start, end }: Range<u64>) -> String {
     match end - start {
         1 => format!("1 event (offset {start})"),
-        count => format!("{count} events (offsets {start} to {})", end - 1),
+        number => format!("{number} events (offsets {start} to {})", end - 1),
     }
 }

@@ -113,8 +113,12 @@ impl Admin {
                 return self.preview_consumer_loss(ConsumerChange::UpdateQueue(update)).await;
             }
             Change::SeekQueue { queue, partition, to } => {
-                let seek =
-                    v1::QueueServiceSeekRequest { queue, partition, position: Some(to.into()) };
+                let seek = v1::QueueServiceSeekRequest {
+                    queue,
+                    partition,
+                    position: Some(to.into()),
+                    unreported: 0,
+                };
                 return self.preview_consumer_loss(ConsumerChange::SeekQueue(seek)).await;
             }
             Change::ResetOffsets { group, topic, partitions, to } => {

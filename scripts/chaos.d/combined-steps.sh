@@ -11,7 +11,8 @@
 #   events and schedules may repeat.
 # - change_filter: a queue gets three filters in turn. Its events wait until the next quiet point,
 #   so they also meet the round's other steps.
-# - erase: by the next quiet point, no file of a node may contain the deleted events.
+# - erase: by the next quiet point, no file of a node may contain the deleted events, and a queue
+#   must report those that it has lost.
 # - fill_disk: health and an alert must name the node, and all clients must make progress.
 # - clock_behind, clock_ahead, start_ahead: health and an alert must name the node, and an open
 #   transaction must survive.

@@ -177,6 +177,9 @@ pub(crate) struct SavedProgress {
     pub(crate) start_offset: i64,
     pub(crate) end_offset: i64,
     pub(crate) unfinished: Vec<i64>,
+    /// The number of lost messages that a worker must be told of.
+    #[serde(default)]
+    pub(crate) unreported: u64,
 }
 
 /// The contents of `runs/N.json`.

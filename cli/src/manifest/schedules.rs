@@ -14,7 +14,7 @@ use crate::output::{human_duration_ms, parse_duration};
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub(crate) struct ScheduleEntry {
     pub(crate) topic: String,
-    /// Defaults to the entry's name, which is unique across topics.
+    /// Defaults to the entry's name. If it is set, that name begins with the topic and a slash.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

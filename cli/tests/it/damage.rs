@@ -85,7 +85,10 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
     assert!(stderr(&nodes.run(&backup)).contains("has lost events since its previous run"));
 
     // The gap survives a backup.
-    let copy = Cluster::start_with(|config| config.web.listen = Some("127.0.0.1:0".into()));
+    let copy = Cluster::start_with(|config| {
+        config.web.listen = Some("127.0.0.1:0".into());
+        config.kafka.listen = Some("127.0.0.1:0".into());
+    });
     let fresh = nodes.dir.path().join("fresh").display().to_string();
     nodes.run_ok(&format!("backup create {fresh}"));
     copy.run_ok(&["backup", "restore", &fresh]);
@@ -101,6 +104,30 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
     let second = page(first["next"].as_str().unwrap());
     assert_eq!(second["reset"], json!([{"partition": 0, "from": 2, "to": 3}]), "{second}");
     assert_eq!(second["events"][0]["value"], "fourth");
+
+    // Over HTTP, the report is repeated unless its receipt is acknowledged.
+    copy.run_ok(&["queue", "create", "web", "--topic", "orders", "--lock", "1s"]);
+    let report = || {
+        let mut reset = Value::Null;
+        while reset.is_null() {
+            let body = http(&copy, "POST /v1/queues/web/receive?max=9&wait=1s", "");
+            reset = serde_json::from_str::<Value>(&body).unwrap()["reset"][0].clone();
+        }
+        reset
+    };
+    let (first, second) = (report(), report());
+    assert_eq!((&first["count"], &first["receipt"]), (&json!(1), &second["receipt"]));
+    let settlement = json!({"acknowledge": [first["receipt"]]}).to_string();
+    assert!(http(&copy, "POST /v1/queues/web/acknowledge", &settlement).contains(r#""ok":true"#));
+
+    // The gap survives a mirror too.
+    let servers = vec![copy.broker.kafka_addr().unwrap().to_string()];
+    let standby = Nodes::start_with(1, move |config| {
+        config.mirrors.sync_interval_ms = 100;
+        config.mirrors.sources.entry("old".to_owned()).or_default().servers.clone_from(&servers);
+    });
+    standby.run_ok("mirror create old --topics orders");
+    standby.until_output("cluster health", "group 'audit' will pass over events");
 
     copy.run_ok(&["queue", "create", "jobs", "--topic", "orders"]);
     let jobs = copy.cli(&["consume", "--queue", "jobs"]);

@@ -85,6 +85,24 @@ fn jobs_that_waited_through_a_change_of_the_filter_survive_a_promotion() {
 }
 
 #[test]
+fn only_unacknowledged_reports_of_lost_jobs_survive_a_promotion() {
+    let (source, target) = start();
+    run(&target, "mirror create old --topics shop.*");
+    wait_until_caught_up(&target);
+    for cluster in [&source, &target] {
+        for queue in ["told", "untold"] {
+            run(cluster, &format!("queue create {queue} --topic shop.orders --on-failure keep"));
+        }
+    }
+    run(&source, "topic trim shop.orders --to 2 --yes");
+    assert_exits(&source, "consume --queue told", 1);
+    run(&target, "mirror promote old --timeout 1m");
+    assert_eq!(run(&target, "consume --queue told"), "");
+    let untold = target.cli(&words("consume --queue untold"));
+    assert!(stderr(&untold).contains("has lost 2 of its unfinished events"), "{untold:?}");
+}
+
+#[test]
 fn paused_cleanup_is_mirrored_and_resumes_with_its_source() {
     let (source, target) = start();
     run(&source, "topic alter shop.orders -c cleanup.paused=true");
@@ -100,6 +118,10 @@ fn paused_cleanup_is_mirrored_and_resumes_with_its_source() {
 #[test]
 fn promotion_waits_until_the_source_has_no_pending_schedule() {
     let (source, target) = start();
+    // More than a page of another topic's schedules neither hides this one, nor counts.
+    run(&source, "topic create other -p 1");
+    let others = "earlier\n".repeat(1_100);
+    assert!(source.produce(&words("produce other --delay 1d"), others.as_bytes()).status.success());
     let schedule = words("produce shop.orders --delay 100d --id reminder");
     assert!(source.produce(&schedule, b"later\n").status.success());
     run(&target, "mirror create old --topics shop.*");

@@ -608,6 +608,21 @@ def test_worker_is_told_once_of_deleted_jobs(broker, client, name):
     worker.run()
     assert [it.next_offsets for it in reports] == [{0: 2}]
 
+    async def accept(error):
+        await asyncio.sleep(0)
+        reports.append(error)
+        async_worker.stop()
+
+    lose_job()
+    worker = hw.Worker(client, name, on_missed_events=lambda it: 1 / 0)
+    worker.otherwise(lambda job: None)
+    with pytest.raises(ZeroDivisionError):
+        worker.run()
+    async_worker = hw.AsyncWorker(client, name, on_missed_events=accept)
+    async_worker.otherwise(lambda job: None)
+    asyncio.run(async_worker.run())
+    assert [it.next_offsets for it in reports] == [{0: 2}, {0: 3}]
+
 
 def test_worker_that_cannot_start_logs_why(client, caplog):
     with pytest.raises(RuntimeError):

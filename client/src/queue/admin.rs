@@ -90,11 +90,17 @@ impl Admin {
             return Err(AdminError::Refused(topic_deleted(&queue.topic)));
         }
         let progress = |wire: v1::QueuePartition| {
-            let Some(v1::QueueProgress { end_offset, unfinished }) = wire.progress else {
+            let Some(v1::QueueProgress { end_offset, unfinished, unreported }) = wire.progress
+            else {
                 let text = format!("the leader of partition {} did not respond", wire.partition);
                 return Err(Refusal::local(reason::NOT_LEADER, Code::Unavailable, text));
             };
-            Ok(QueueProgress { start_offset: wire.start_offset, end_offset, unfinished })
+            Ok(QueueProgress {
+                start_offset: wire.start_offset,
+                end_offset,
+                unfinished,
+                unreported,
+            })
         };
         let partitions: Result<_, _> = response.partitions.into_iter().map(progress).collect();
         Ok((queue, partitions.map_err(AdminError::Refused)?))
@@ -206,8 +212,19 @@ impl Admin {
         partition: Option<u32>,
         to: Start,
     ) -> Result<BTreeMap<u32, i64>, AdminError> {
+        self.restore_queue_position(name, partition, to, 0).await
+    }
+
+    /// Like [`Self::seek_queue`], and also restores [`QueueProgress::unreported`].
+    pub async fn restore_queue_position(
+        &self,
+        name: &str,
+        partition: Option<u32>,
+        to: Start,
+        unreported: u64,
+    ) -> Result<BTreeMap<u32, i64>, AdminError> {
         let (queue, position) = (name.to_owned(), Some(to.into()));
-        let request = v1::QueueServiceSeekRequest { queue, partition, position };
+        let request = v1::QueueServiceSeekRequest { queue, partition, position, unreported };
         // A second seek would redeliver what workers have finished since the first.
         let response = self.call(RetryMode::IfNotApplied, request).await?;
         Ok(response.floors.into_iter().map(|floor| (floor.partition, floor.offset)).collect())

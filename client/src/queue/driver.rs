@@ -72,8 +72,15 @@ pub(super) struct Received {
     pub(super) validity: Validity,
 }
 
-/// The next item of the application's stream; `None` ends it.
-pub(super) type Item = Option<Result<Received, QueueError>>;
+/// The next item of the application's stream.
+#[derive(Debug)]
+pub(super) enum Item {
+    Message(Received),
+    /// A report of lost messages, which is acknowledged when the stream yields it.
+    Missed(QueueError, LockId),
+    Error(QueueError),
+    End,
+}
 
 /// Why pulls pause until the consumer is idle. A message that two lost workers held runs alone, so
 /// that it cannot use up the deliveries of others. Each pause has a deadline, because any handler
@@ -212,7 +219,7 @@ impl Driver {
     }
 
     fn end_stream(&mut self) {
-        self.emit(None);
+        self.emit(Item::End);
         if self.items.take().is_some() {
             self.nodes.cancel_pulls();
         }
@@ -302,8 +309,12 @@ impl Driver {
         pulled_at: Instant,
         now: Instant,
     ) {
-        delivery.resets.iter().for_each(|reset| self.report_loss(reset));
         let duration = Duration::from_millis(delivery.lock_ms);
+        for reset in &delivery.resets {
+            let Some(receipt) = reset.receipt else { continue };
+            let (lock, _) = self.locks.insert(receipt, duration, stream, pulled_at);
+            self.report_loss(reset, lock, now);
+        }
         let drain = match delivery.messages.is_empty() {
             true => Drain::Waiting(now + DRAIN_MAX),
             false => Drain::Alone(now + isolation_window(duration)),
@@ -315,7 +326,7 @@ impl Driver {
             let (lock, validity) = self.locks.insert(receipt, duration, stream, pulled_at);
             let event = Event::fetched(&self.topic, receipt.partition, record);
             let received = Received { event, delivery_count, lock, validity };
-            if !(is_wanted && self.emit(Some(Ok(received)))) {
+            if !(is_wanted && self.emit(Item::Message(received))) {
                 self.locks.settle(lock, Action::RELEASE, None, now);
             } else if let Some(remaining) = &mut self.settings.remaining {
                 *remaining -= 1;
@@ -327,13 +338,18 @@ impl Driver {
         self.next_tick = self.next_tick.min(now + TICK);
     }
 
-    fn report_loss(&self, &v1::QueueReset { partition, count, next_offset }: &v1::QueueReset) {
+    fn report_loss(&mut self, reset: &v1::QueueReset, lock: LockId, now: Instant) {
+        let &v1::QueueReset { partition, count, next_offset, .. } = reset;
         if let Some(report) = self.settings.on_deleted_events {
-            return report(&self.topic, partition, next_offset);
+            report(&self.topic, partition, next_offset);
+            return self.locks.settle(lock, Action::ACKNOWLEDGE, None, now);
         }
         let refusal = Refusal::local(reason::EVENTS_MISSED, Code::DataLoss, "events are gone");
         let queue = self.queue.clone();
-        self.emit(Some(Err(QueueError::Missed { queue, partition, count, next_offset, refusal })));
+        let error = QueueError::Missed { queue, partition, count, next_offset, refusal };
+        if !self.emit(Item::Missed(error, lock)) {
+            self.locks.settle(lock, Action::RELEASE, None, now);
+        }
     }
 
     /// Returns how many more messages the application can take now.
@@ -424,7 +440,7 @@ impl Driver {
             Refusal::local(reason::NOT_LEADER, Code::Unavailable, "it has no leader")
         });
         let queue = self.queue.clone();
-        self.emit(Some(Err(QueueError::Stalled { queue, partition, silent, last })));
+        self.emit(Item::Error(QueueError::Stalled { queue, partition, silent, last }));
     }
 
     /// Stops after a permanent error.
@@ -434,7 +450,7 @@ impl Driver {
         if let Some((_, reply)) = self.closing.take() {
             _ = reply.send(if was_pending { Err(refusal.clone()) } else { Ok(()) });
         }
-        self.emit(Some(Err(QueueError::Stopped { queue: self.queue.clone(), refusal })));
+        self.emit(Item::Error(QueueError::Stopped { queue: self.queue.clone(), refusal }));
         self.end_stream();
     }
 

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use futures::Stream;
 use tokio::sync::{mpsc, oneshot};
 
-use super::driver::{Command, Item};
+use super::driver::{Command, Item, Received};
 use super::error::QueueError;
 use super::locks::Action;
 use super::message::{DriverHandle, QueueMessage};
@@ -53,8 +53,8 @@ impl QueueMessages {
         self.driver.send(Command::Stop);
         self.items.close();
         while let Ok(item) = self.items.try_recv() {
-            if let Some(Ok(received)) = item {
-                self.driver.send(Command::Settle(received.lock, Action::RELEASE, None));
+            if let Item::Message(Received { lock, .. }) | Item::Missed(_, lock) = item {
+                self.driver.send(Command::Settle(lock, Action::RELEASE, None));
             }
         }
     }
@@ -81,12 +81,22 @@ impl Stream for QueueMessages {
             let (queue, refusal) = (self.queue.name.clone(), Refusal::stopped("the consumer"));
             return Poll::Ready(Some(Err(QueueError::Stopped { queue, refusal })));
         };
-        self.has_ended = item.is_none();
-        Poll::Ready(item.map(|received| {
-            let message = QueueMessage::new(received?, Arc::clone(&self.driver));
-            record_receive(&message.topic, message.partition, std::slice::from_ref(&*message));
-            Ok(message)
-        }))
+        Poll::Ready(match item {
+            Item::Message(received) => {
+                let message = QueueMessage::new(received, Arc::clone(&self.driver));
+                record_receive(&message.topic, message.partition, std::slice::from_ref(&*message));
+                Some(Ok(message))
+            }
+            Item::Missed(error, lock) => {
+                self.driver.send(Command::Settle(lock, Action::ACKNOWLEDGE, None));
+                Some(Err(error))
+            }
+            Item::Error(error) => Some(Err(error)),
+            Item::End => {
+                self.has_ended = true;
+                None
+            }
+        })
     }
 }
 

@@ -4,7 +4,7 @@ import { HighwaterError, type MissedEventsError, UnavailableError } from "./erro
 import { SettleAction } from "./generated/protocol.ts";
 import { toHealth, type WorkerHealth } from "./health.ts";
 import { Job } from "./job.ts";
-import { type Lock, Locks, type Outcome, RELEASE } from "./locks.ts";
+import { ACKNOWLEDGE, type Lock, Locks, type Outcome, RELEASE } from "./locks.ts";
 import type { QueueSession } from "./session.ts";
 import { required } from "./wire.ts";
 
@@ -203,7 +203,7 @@ export class Dispatcher {
     const count = this.#demand();
     if (this.#isStopping || count <= 0) return;
     const requestedAt = performance.now();
-    const { topic, messages, lockMs, mustDrain, missed } = await this.#session.receive(
+    const { topic, messages, lockMs, mustDrain, loss } = await this.#session.receive(
       count,
       () => this.#locks.oldestLive !== undefined,
       this.#stopping.signal,
@@ -217,12 +217,20 @@ export class Dispatcher {
       lock,
       startBy,
     }));
-    if (missed) {
-      const report = this.#options.onMissedEvents ?? ((error) => this.#fail(error));
-      Promise.try(report, missed).catch((error: unknown) => this.#fail(error));
-    }
+    if (loss) void this.#report(loss.error, this.#locks.add(loss.receipts, lockMs, lockedAt));
     if (mustDrain && received.length === 1) await this.#runAlone(required(received[0]));
     else this.#enqueue(received);
+  }
+
+  async #report(missed: MissedEventsError, locks: Lock[]): Promise<void> {
+    let outcome = ACKNOWLEDGE;
+    try {
+      await (this.#options.onMissedEvents ?? ((error) => this.#fail(error)))(missed);
+    } catch (error) {
+      outcome = RELEASE;
+      this.#fail(error);
+    }
+    for (const lock of locks) this.#locks.settle(lock, outcome);
   }
 
   #enqueue(received: Waiting[]): void {

@@ -4,7 +4,13 @@ import { hostname } from "node:os";
 import type { CallOptions, Cluster, Endpoint } from "./cluster.ts";
 import { type HighwaterError, MissedEventsError, toError } from "./errors.ts";
 import { covers } from "./filters.ts";
-import type { Int64, QueueMessage, Settlement, SettlementFailure } from "./generated/protocol.ts";
+import type {
+  Int64,
+  QueueMessage,
+  QueueReceipt,
+  Settlement,
+  SettlementFailure,
+} from "./generated/protocol.ts";
 import { encodeRequest, type Init, required, toNumber } from "./wire.ts";
 
 /**
@@ -18,13 +24,19 @@ const STORED_LOCKS_LEVEL = 7;
 const UNSTORED_RENEWAL_MS = 500;
 const UNIT_MS: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
 
+/** A report of lost jobs. The queue repeats it until its receipts are acknowledged. */
+export interface Loss {
+  error: MissedEventsError;
+  receipts: QueueReceipt[];
+}
+
 export interface Delivery {
   topic: string;
   messages: QueueMessage[];
   lockMs: number;
   /** Whether the only message has lost two workers, and must run alone. */
   mustDrain: boolean;
-  missed: MissedEventsError | undefined;
+  loss: Loss | undefined;
 }
 
 export class QueueSession {
@@ -133,9 +145,11 @@ export class QueueSession {
     const { topic, messages, lockMs, resets } = response;
     this.#lastLockMs = toNumber(lockMs);
     this.lockMs = Math.max(this.lockMs, this.#lastLockMs);
+    const delivery = { topic, messages, lockMs: this.#lastLockMs, mustDrain, loss: undefined };
+    if (resets.length === 0) return delivery;
     const nextOffsets = new Map(resets.map((it) => [it.partition, toNumber(it.nextOffset)]));
-    const missed = nextOffsets.size > 0 ? new MissedEventsError(topic, nextOffsets) : undefined;
-    return { topic, messages, lockMs: this.#lastLockMs, mustDrain, missed };
+    const receipts = resets.map((it) => required(it.receipt));
+    return { ...delivery, loss: { error: new MissedEventsError(topic, nextOffsets), receipts } };
   }
 
   async acknowledge(

@@ -551,6 +551,10 @@ describe("worker", { concurrency: 6 }, () => {
 
     await client.publish("trimmed", { value: "deleted" });
     await trim();
+    const onMissedEvents = () => Promise.reject(new Error("not handled"));
+    const rejecting = newWorker("trimmed", { onError() {}, onMissedEvents }).otherwise(() => {});
+    await assert.rejects(rejecting.run(), /not handled/);
+
     const offsets: unknown[] = [];
     const worker: Worker = newWorker("trimmed", {
       onMissedEvents(error) {

@@ -146,3 +146,5 @@ pub const SCHEDULE_IDS_BY_TOPIC: u32 = 10;
 pub const PAUSED_CLEANUP: u32 = 10;
 /// The metadata records the gaps that a restore or a mirror has copied.
 pub const COPIED_GAPS: u32 = 10;
+/// Schedule coordinators count the pending schedules of each topic.
+pub const SCHEDULE_COUNTS: u32 = 10;

@@ -21,6 +21,7 @@ from .labels import Labels
 from .ledger import EXAMPLES_MAX, Finding, check_findings, compare, violation
 from .mirrors import Mirrors
 from .monitoring import Metrics, firing_alerts
+from .notices import Notices
 from .orders import Orders
 from .parcels import PythonParcels, TypeScriptParcels
 from .partner import Partner
@@ -86,6 +87,7 @@ class Workload:
             Returns(cluster, seed),
             Vault(cluster, seed),
             Privacy(cluster, seed),
+            Notices(cluster, seed),
             self.archive,
         ]
         self.mirrors = Mirrors(cluster, seed, self.features)

@@ -183,8 +183,7 @@ impl Survey {
         if minority != Some(Minority::CutOff) {
             let members = &survey.viewpoint.state.metadata.nodes;
             for node in nodes.dead.iter().filter_map(|node| members.get(node)) {
-                let wrong = probes.wrong_directories.iter().find(|(id, _)| *id == node.id);
-                survey.outages.push(Outage::new(node.clone(), wrong.map(|(_, it)| *it)));
+                survey.outages.push(Outage::new(node.clone(), &probes));
             }
             survey.find_lost_moves(&mut partitions, &observed.members);
             survey.examine_partitions(&nodes, partitions, suspects);

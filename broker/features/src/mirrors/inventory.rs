@@ -30,7 +30,7 @@ pub(super) fn schedule_findings(
         }
     }
     if inventory.has_more_schedules && findings.is_empty() {
-        let text = "the source has too many pending schedules to tell whether any is for these topics; check that there, and fail over";
+        let text = "the source has too many pending schedules to tell whether any is for these topics; upgrade and finalize the source, or check that there and fail over";
         findings.push(Kind::PendingSchedules.general(text));
     }
     findings
@@ -47,7 +47,8 @@ pub(super) struct LetterPlan<'a> {
 }
 
 impl LetterPlan<'_> {
-    /// Returns the letters to store, and reports the waiting ones that cannot be stored.
+    /// Returns the letters and the unreported losses to store, and reports the waiting letters that
+    /// cannot be stored.
     pub(super) fn follow(
         &self,
         source: &[QueueLetters],
@@ -57,20 +58,28 @@ impl LetterPlan<'_> {
         // By queue and topic: the last obstacle, and the number of letters.
         let mut left: BTreeMap<(&str, &String), (Obstacle, Option<u64>)> = BTreeMap::new();
         for letters in source {
-            let is_unused = letters.is_known && letters.letter_topic.is_empty();
-            if is_unused || !self.queues.contains(&(letters.group.as_str(), letters.topic.as_str()))
-            {
+            if !self.queues.contains(&(letters.group.as_str(), letters.topic.as_str())) {
                 continue;
             }
-            match self.translate(letters) {
-                Ok(letters) => stored.push(letters),
-                Err(_) if letters.waiting == Some(0) => {}
-                Err(obstacle) => {
+            let (letter_group, closed) = self.translate(letters).unwrap_or_else(|obstacle| {
+                let is_unused = letters.is_known && letters.letter_topic.is_empty();
+                if !is_unused && letters.waiting != Some(0) {
                     let key = (letters.group.as_str(), &letters.topic);
                     let before = left.get(&key).map_or(Some(0), |(_, count)| *count);
                     let count = before.zip(letters.waiting).map(|(a, b)| a.saturating_add(b));
                     left.insert(key, (obstacle, count));
                 }
+                Default::default()
+            });
+            if let Some(raft_group) = self.raft_group_of(letters) {
+                let (group, unreported) = (letters.group.clone(), letters.unreported);
+                stored.push(MirroredLetters {
+                    group,
+                    raft_group,
+                    letter_group,
+                    closed,
+                    unreported,
+                });
             }
         }
         for ((queue, topic), (Obstacle { why, is_blocking }, count)) in left {
@@ -107,8 +116,13 @@ impl LetterPlan<'_> {
                 for ((_, raft_group), &letter_group) in
                     topic.partitions().zip(groups.iter().cycle())
                 {
-                    let (group, closed) = (queue.clone(), Vec::new());
-                    stored.push(MirroredLetters { group, raft_group, letter_group, closed });
+                    let group = queue.clone();
+                    stored.push(MirroredLetters {
+                        group,
+                        raft_group,
+                        letter_group,
+                        ..Default::default()
+                    });
                 }
                 if groups.iter().any(|group| self.ends[group] > 0) {
                     let predicate = "lists all of its dead letters as waiting here, because the \
@@ -120,18 +134,24 @@ impl LetterPlan<'_> {
         stored
     }
 
-    fn translate(&self, letters: &QueueLetters) -> Result<MirroredLetters, Obstacle> {
+    fn partition(&self, topic: &str, index: u32) -> Option<GroupId> {
+        Some(self.topics.get(topic)?.view.partitions.get(index as usize)?.group)
+    }
+
+    /// Returns the queue's partition here, if the source's has responded.
+    fn raft_group_of(&self, letters: &QueueLetters) -> Option<GroupId> {
+        self.partition(&letters.topic, letters.partition).filter(|_| letters.is_known)
+    }
+
+    /// Returns the partition that holds the letters here, and its closed offsets.
+    fn translate(&self, letters: &QueueLetters) -> Result<(GroupId, Vec<u64>), Obstacle> {
         let blocked = |why: String| Obstacle { why, is_blocking: true };
-        let partition = |topic: &String, index: u32| {
-            Some(self.topics.get(topic)?.view.partitions.get(index as usize)?.group)
-        };
         let name = printable(&letters.letter_topic);
-        let Some(raft_group) =
-            partition(&letters.topic, letters.partition).filter(|_| letters.is_known)
-        else {
+        if self.raft_group_of(letters).is_none() {
             return Err(blocked(format!("partition {} cannot be read", letters.partition)));
-        };
-        let Some(letter_group) = partition(&letters.letter_topic, letters.letter_partition) else {
+        }
+        let Some(letter_group) = self.partition(&letters.letter_topic, letters.letter_partition)
+        else {
             return Err(match self.local.topics.get(&letters.letter_topic) {
                 Some(topic) if topic.is_switched() => Obstacle {
                     why: format!("topic '{name}' has already stopped"),
@@ -155,8 +175,7 @@ impl LetterPlan<'_> {
         let mut closed: OffsetSet =
             OffsetSet::decode(&letters.closed).take(REDRIVEN_RANGES_MAX).collect();
         closed.remove(self.ends[&letter_group]..u64::MAX);
-        let (group, closed) = (letters.group.clone(), closed.encode());
-        Ok(MirroredLetters { group, raft_group, letter_group, closed })
+        Ok((letter_group, closed.encode()))
     }
 }
 

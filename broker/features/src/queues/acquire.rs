@@ -7,7 +7,7 @@ use bytes::Bytes;
 use highwater_wire::batch::{BatchHeader, BatchSubset, RecordView};
 
 use super::leader::Called;
-use super::machine::{Availability, Delivery, Loss, Next, Queue, Receipt, Worker};
+use super::machine::{Availability, Delivery, Loss, Missing, Next, Queue, Receipt, Worker};
 use super::partition::QueuePartition;
 use super::pending_locks::PendingLocks;
 use super::reader::{Reader, offset_of};
@@ -61,6 +61,7 @@ pub struct Acquired<T> {
     pub sequel: Sequel,
     /// Set if the messages must not be sent yet.
     pub pending: Option<PendingLocks>,
+    /// Always `None` for batches, because Kafka's protocol cannot carry it.
     pub loss: Option<Loss>,
 }
 
@@ -276,9 +277,7 @@ impl QueuePartition {
     ) -> Result<(Content, Acquired<Vec<Delivery>>), BrokerError> {
         let resources = self.resources().await?;
         let mut reader = resources.reader.lock().await;
-        let (visibility, has_filter, has_always_held) =
-            self.call(|it| (it.visibility(), it.has_filter(), it.has_always_held())).await?;
-        reader.has_always_held = has_always_held;
+        let (visibility, has_filter) = self.call(|it| (it.visibility(), it.has_filter())).await?;
         reader.set_visibility(visibility);
         reader.set_sparse(has_filter);
         let content = match content {
@@ -314,7 +313,9 @@ impl QueuePartition {
             let messages = queue.deliver(worker, &collected.offsets, sequel == Sequel::Alone);
             let is_storing = !worker.has_stream()
                 && messages.iter().any(|it| queue.is_storing_lock(it.receipt.offset));
-            (messages, queue.definition().settings.lock, is_storing, queue.report_loss(worker))
+            let is_native = matches!(collected.content, Content::Records(_));
+            let loss = if is_native { queue.report_loss(worker) } else { None };
+            (messages, queue.definition().settings.lock, is_storing, loss)
         };
         let Called { value: (messages, lock, is_storing, loss), awaited_entry } =
             self.leader.call(self.id, deliver).await?;
@@ -372,14 +373,14 @@ impl QueuePartition {
                 Next::Nothing if from.is_none() && self.pass_gaps(give_up_at).await? => continue,
                 Next::Scan(_) | Next::Survey | Next::Nothing => break,
             };
-            let (mut gaps, mut has_ended) = (Vec::<(Range<u64>, u64)>::new(), false);
+            let (mut gaps, mut has_ended) = (Vec::<(Range<u64>, Missing)>::new(), false);
             for offset in offsets {
                 if has_ended || gaps.last().is_some_and(|(gap, _)| offset < gap.end) {
                     continue;
                 }
                 match collected.read(reader, offset).await {
                     Ok(Read::Collected) => {}
-                    Ok(Read::Gap(end)) => gaps.push((offset..end, reader.removed_end(offset))),
+                    Ok(Read::Gap(end)) => gaps.push((offset..end, reader.missing(offset))),
                     Ok(Read::End) => has_ended = true,
                     // Skip the gaps first, so that they need not be read again.
                     Err(BrokerError::NotCached { .. }) if !gaps.is_empty() => break,
@@ -387,7 +388,7 @@ impl QueuePartition {
                 }
             }
             if !gaps.is_empty() {
-                self.call(|it| gaps.into_iter().for_each(|(gap, end)| it.skip_gap(gap, end)))
+                self.call(|it| gaps.into_iter().for_each(|(gap, why)| it.skip_gap(gap, why)))
                     .await?;
             }
             if sequel != Sequel::More && !collected.offsets.is_empty() {
@@ -415,7 +416,7 @@ impl QueuePartition {
         let (records, rest) = found.records.split_at(found.records.len().min(STEP_MESSAGES_MAX));
         let end = rest.first().map_or(found.end, offset_of);
         let keys = records.iter().map(|record| (offset_of(record), record.key.as_deref()));
-        self.call(|queue| queue.scanned(offset..end, keys, found.removed_end)).await?;
+        self.call(|queue| queue.scanned(offset..end, keys, found.missing)).await?;
         Ok(true)
     }
 }

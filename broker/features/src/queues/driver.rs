@@ -15,7 +15,6 @@ use highwater_wire::v1::{self, position::At};
 use super::leader::{Leader, Resources, Running};
 use super::machine::{Definition, Definitions, Machine, RelayResult, Takeover};
 use super::{dead_letters, surveyor};
-use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{QueueId, QueueRetention, QueueStart, QueueView, SharedView};
 use crate::error::BrokerError;
 use crate::replica::TransferNotice;
@@ -179,12 +178,10 @@ impl<'a> Driver<'a> {
             (queue.id, Definition { name, settings, kept, share_group })
         };
         let by_id = view.queues.of_topic(&self.leader.topic_id).iter().map(definition).collect();
-        let topic = view.topics.get(&self.leader.topic);
         Definitions {
             metadata_index: view.metadata_index,
             feature_level: view.feature_level,
             is_mirrored,
-            is_compacted: topic.is_some_and(|topic| TopicConfig::read(&topic.config).compact),
             by_id,
         }
     }

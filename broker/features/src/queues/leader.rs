@@ -188,10 +188,13 @@ impl Leader {
             true => partitions.insert(self.partition),
             false => partitions.remove(&self.partition),
         };
-        let is_ready = queue.is_some_and(|queue| queue.is_ready() || queue.has_loss());
+        let has_messages = queue.is_some_and(Queue::is_ready);
+        let is_ready = has_messages || queue.is_some_and(Queue::has_loss);
         let has_suspects = queue.is_some_and(Queue::has_crash_suspects);
         resources.readiness.send_if_modified(|supply| {
-            update(&mut supply.ready, is_ready) | update(&mut supply.crash_suspects, has_suspects)
+            update(&mut supply.ready, is_ready)
+                | update(&mut supply.with_messages, has_messages)
+                | update(&mut supply.crash_suspects, has_suspects)
         });
     }
 

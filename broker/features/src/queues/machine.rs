@@ -61,7 +61,7 @@ pub(super) use self::operator::Reopening;
 pub use self::progress::Stall;
 pub(super) use self::purge::Purged;
 pub(super) use self::queue::Queue;
-pub(super) use self::survey::{Exclusion, Exclusions};
+pub(super) use self::survey::{Exclusion, Exclusions, Missing};
 pub(super) use self::waiting::Waiting;
 use crate::cluster::{KeptRanges, QueueId, QueueOrder, QueueSettings};
 use crate::coordinator::Now;
@@ -98,7 +98,6 @@ pub(super) struct Definitions {
     pub(super) feature_level: u32,
     /// Whether the topic is a mirror's read-only copy.
     pub(super) is_mirrored: bool,
-    pub(super) is_compacted: bool,
     pub(super) by_id: BTreeMap<QueueId, Definition>,
 }
 
@@ -160,7 +159,6 @@ struct Context {
     /// Whether workers are told of losses. A mirrored queue trails its source's deletions, so its
     /// messages can expire although the source's workers have finished them.
     reports_losses: bool,
-    is_compacted: bool,
     /// How much of the shared limit on unfinished messages the other queues use.
     unacked_elsewhere: u64,
     /// This queue's part of [`LOOK_AHEAD_MAX`], if it has order by key.
@@ -173,7 +171,6 @@ impl Context {
     fn configure(&mut self, definitions: &Definitions) {
         let level = definitions.feature_level;
         self.reports_losses = level >= feature_level::SAFE_QUEUES && !definitions.is_mirrored;
-        self.is_compacted = definitions.is_compacted;
         self.stores_locks = level >= feature_level::STORED_LOCKS;
         self.stores_outages = level >= feature_level::OUTAGES;
     }

@@ -22,10 +22,12 @@ impl QueuePartition {
             let end = node.replica(group).map_or(0, |replica| replica.high_watermark());
             RedrivenLetters { group, offsets: OffsetSet::from(0..end).encode(), closed_count: None }
         });
-        let read =
-            |queue: &mut Queue| (queue.committed_letters(), queue.outcomes().waiting_letters);
-        let (committed, waiting) = self.call(read).await?;
-        let mut report = QueueLetters { partition, is_known: true, waiting, ..Default::default() };
+        let read = |queue: &mut Queue| {
+            (queue.committed_letters(), queue.outcomes().waiting_letters, queue.unreported())
+        };
+        let (committed, waiting, unreported) = self.call(read).await?;
+        let mut report =
+            QueueLetters { partition, is_known: true, waiting, unreported, ..Default::default() };
         let view = node.shared_view();
         if let Some(letters) = committed.or(unused)
             && let Some((topic, index, _)) = view.topics.locate(letters.group)
@@ -39,6 +41,14 @@ impl QueuePartition {
     /// Moves the queue to its source's floor. Unlike a seek, that leaves its dead letters waiting.
     pub async fn follow_floor(&self, offset: u64) -> Result<(), BrokerError> {
         self.commit(|queue| queue.seek(offset)).await?
+    }
+
+    /// Sets the number of lost messages that a worker must be told of.
+    pub async fn set_unreported(&self, count: u64) -> Result<(), BrokerError> {
+        if self.call(|queue| queue.unreported()).await? != count {
+            self.commit(|queue| queue.set_unreported(count)).await?;
+        }
+        Ok(())
     }
 
     /// Makes the queue's letters in the partition `group` wait, except at the `closed` offsets.

@@ -68,8 +68,10 @@ pub struct Dependencies {
 /// What the partitions of a queue on this node have to deliver.
 #[derive(Debug, Default)]
 pub struct Supply {
-    /// The partitions with ready messages.
+    /// The partitions with ready messages, or with a report of lost ones.
     pub ready: BTreeSet<u32>,
+    /// Those with ready messages. Kafka's protocol cannot carry a report.
+    pub with_messages: BTreeSet<u32>,
     /// Those with a message that may crash its worker, whether that is ready or locked.
     pub crash_suspects: BTreeSet<u32>,
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use highwater_wire::batch::{self, BatchError, BatchHeader, BatchView, Compression, RecordView};
 use highwater_wire::dead_letter::is_redriven_copy;
 
+use super::machine::Missing;
 use crate::budget::{BatchKey, PART_BYTES_MAX, Parts};
 use crate::env::Tasks;
 use crate::error::BrokerError;
@@ -54,8 +55,7 @@ struct Cursor {
 pub(super) struct Records<'a> {
     pub(super) records: &'a [RecordView],
     pub(super) end: u64,
-    /// See [`Reader::removed_end`].
-    pub(super) removed_end: u64,
+    pub(super) missing: Missing,
 }
 
 /// Reads one partition on its leader. [`Self::batch`] and [`Self::records`] do not wait for the
@@ -66,8 +66,6 @@ pub(super) struct Reader {
     topic: String,
     tasks: Tasks,
     visibility: Visibility,
-    /// Whether compaction cannot have removed one of the queue's unfinished messages.
-    pub(super) has_always_held: bool,
     /// By end offset.
     cache: BTreeMap<u64, Span>,
     cache_bytes: usize,
@@ -98,7 +96,6 @@ impl Reader {
             topic,
             tasks,
             visibility: Visibility::Uncommitted,
-            has_always_held: false,
             cache: BTreeMap::new(),
             cache_bytes: 0,
             is_sparse: false,
@@ -128,11 +125,10 @@ impl Reader {
         self.handle.compacted_end_offset()
     }
 
-    /// Returns the offset below which a gap at `offset`, which was just read, may have had messages.
-    pub(super) fn removed_end(&self, offset: u64) -> u64 {
-        let loss_end = self.cached(offset).filter(|end| self.cache[end].is_loss);
-        loss_end
-            .unwrap_or_else(|| if self.has_always_held { 0 } else { self.handle.cleaned_offset() })
+    /// Describes the offsets without a record in the span of `offset`, which was just read.
+    pub(super) fn missing(&self, offset: u64) -> Missing {
+        let is_lost = self.cached(offset).is_some_and(|end| self.cache[&end].is_loss);
+        Missing { is_lost, compacted_end: self.handle.cleaned_offset() }
     }
 
     fn clear(&mut self) {
@@ -167,7 +163,7 @@ impl Reader {
             tokio::task::yield_now().await;
         }
         let Some(key) = self.find(offset)? else { return Ok(None) };
-        let removed_end = self.removed_end(offset);
+        let missing = self.missing(offset);
         if let Span { batch: Some(batch), parts: None, .. } = &self.cache[&key] {
             let parts = self.split(batch.clone()).await?;
             self.update(key, |span| span.parts = Some(parts));
@@ -176,7 +172,7 @@ impl Reader {
         let parts = span.parts.as_deref().unwrap_or_default();
         let index = parts.partition_point(|part| part.last_offset().cast_unsigned() < offset);
         let Some(part) = parts.get(index) else {
-            return Ok(Some(Records { records: &[], end: key, removed_end }));
+            return Ok(Some(Records { records: &[], end: key, missing }));
         };
         let end = part.last_offset().cast_unsigned() + 1;
         let unreadable = |error| unreadable(offset, &error);
@@ -193,7 +189,7 @@ impl Reader {
             let record = record.transpose().map_err(unreadable)?;
             let next = record.as_ref().map_or(end, |it| offset_of(it) + 1);
             let cursor = self.cursor.insert(Cursor { offsets: next..end, rest, record });
-            return Ok(Some(Records { records: cursor.record.as_slice(), end: next, removed_end }));
+            return Ok(Some(Records { records: cursor.record.as_slice(), end: next, missing }));
         }
         if span.decoded.as_ref().is_none_or(|(decoded, _)| *decoded != index) {
             let records = part.records().and_then(Iterator::collect).map_err(unreadable)?;
@@ -201,7 +197,7 @@ impl Reader {
         }
         let records = self.cache[&key].decoded.as_ref().map_or(&[][..], |(_, records)| records);
         let first = records.partition_point(|record| offset_of(record) < offset);
-        Ok(Some(Records { records: &records[first..], end, removed_end }))
+        Ok(Some(Records { records: &records[first..], end, missing }))
     }
 
     /// Like [`Self::records`], but waits for the remote store.

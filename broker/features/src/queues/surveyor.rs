@@ -10,7 +10,7 @@ use highwater_wire::batch::{BatchHeader, is_loss};
 use highwater_wire::dead_letter::is_redriven_copy;
 
 use super::leader::{Leader, Running};
-use super::machine::{Exclusion, Exclusions, Queue, SurveyRequest, Waiting};
+use super::machine::{Exclusion, Exclusions, Missing, Queue, SurveyRequest, Waiting};
 use super::reader::unreadable;
 use crate::cluster::QueueId;
 use crate::error::BrokerError;
@@ -132,8 +132,9 @@ async fn examine(
 ) -> Result<Findings, BrokerError> {
     let Visible { entries, next_offset, .. } = read(leader, request).await?;
     let (start, reader) = (request.offsets.start, leader.new_reader());
-    let removed_end = if request.has_always_held { 0 } else { leader.handle.cleaned_offset() };
-    let mut findings = Findings { end: start, removed_end, ..Findings::default() };
+    let missing = Missing { is_lost: false, compacted_end: leader.handle.cleaned_offset() };
+    let has_always_held = request.has_always_held;
+    let mut findings = Findings { end: start, missing, has_always_held, ..Findings::default() };
     let (mut bytes, mut yield_at) = (0, SLICE_BYTES);
     for entry in entries {
         if findings.is_full() {
@@ -141,7 +142,8 @@ async fn examine(
         }
         if is_loss(&entry.payload) {
             findings.missing_up_to(entry.base_offset);
-            findings.removed_end = findings.removed_end.max(entry.end_offset());
+            findings.add_missing(entry.end_offset(), Missing { is_lost: true, ..missing });
+            continue;
         }
         // Mirrors and restores store a gap as a batch without records.
         if BatchHeader::read(&entry.payload)?.record_count == 0 || is_redriven_copy(&entry.payload)
@@ -202,8 +204,8 @@ struct Findings {
     filtered: Range<u64>,
     /// The first offset that was not examined.
     end: u64,
-    /// The missing offsets below this may have had messages.
-    removed_end: u64,
+    missing: Missing,
+    has_always_held: bool,
 }
 
 impl Findings {
@@ -224,10 +226,12 @@ impl Findings {
 
     /// Records that the offsets from `self.end` to `end` have no event.
     fn missing_up_to(&mut self, end: u64) {
+        self.add_missing(end, self.missing);
+    }
+
+    fn add_missing(&mut self, end: u64, missing: Missing) {
         if end > self.end {
-            let boundary = self.removed_end.clamp(self.end, end);
-            self.found.insert(self.end..boundary, Exclusion::Compacted);
-            self.found.insert(boundary..end, Exclusion::Gap);
+            self.found.insert_missing(self.end..end, missing, self.has_always_held);
             self.end = end;
         }
     }

@@ -1,6 +1,6 @@
 //! Finds a schedule's record by its ID or its time. The index follows from the log alone.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_wire::internal::{ScheduleRecord, ScheduleTimer};
 use highwater_wire::v1::ScheduleState;
@@ -77,6 +77,8 @@ pub(super) struct Index {
     pub(super) finished: SortedSet<Timer>,
     /// The hashes of the pending and failed schedules that recur. Signed, like positions in a list.
     pub(super) recurring: BTreeSet<i64>,
+    /// The number of pending schedules of each topic that has any.
+    pub(super) pending_by_topic: BTreeMap<String, u64>,
 }
 
 impl Index {
@@ -95,8 +97,13 @@ impl Index {
     /// Makes the record at `offset` the current one of `id`, and returns its timer.
     pub(super) fn insert(&mut self, id: &[u8], offset: u64, record: &ScheduleRecord) -> Timer {
         let hash = hash(id);
+        let was_pending = self.find(hash).is_some_and(|timer| self.pending.contains(timer));
         self.remove_hash(hash);
         let state = record.schedule.as_ref().map(|it| it.state());
+        // A pending schedule is only ever replaced by a record of the same topic.
+        if let Some(schedule) = &record.schedule {
+            self.count(&schedule.topic, was_pending, state == Some(ScheduleState::Scheduled));
+        }
         if record.recurring.is_some() && state != Some(ScheduleState::Cancelled) {
             self.recurring.insert(hash.cast_signed());
         }
@@ -109,6 +116,16 @@ impl Index {
         timers.insert(timer);
         self.by_id.insert((hash, timer));
         timer
+    }
+
+    fn count(&mut self, topic: &str, was_pending: bool, is_pending: bool) {
+        match (self.pending_by_topic.get_mut(topic), was_pending, is_pending) {
+            (None, false, true) => _ = self.pending_by_topic.insert(topic.to_owned(), 1),
+            (Some(count), false, true) => *count += 1,
+            (Some(1), true, false) => _ = self.pending_by_topic.remove(topic),
+            (Some(count), true, false) => *count -= 1,
+            _ => {}
+        }
     }
 
     pub(super) fn remove(&mut self, id: &[u8]) {
@@ -145,6 +162,7 @@ impl Index {
         for (_, timer) in self.by_id.iter_from((0, Timer::MIN)) {
             assert!(sets.iter().any(|timers| timers.contains(timer)), "{timer:?} is in no set");
         }
+        assert_eq!(self.pending_by_topic.values().sum::<u64>(), self.pending.len() as u64);
         assert!(self.recurring.iter().all(|hash| self.find(hash.cast_unsigned()).is_some()));
     }
 }

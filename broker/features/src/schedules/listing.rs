@@ -1,6 +1,6 @@
 //! Assembles a page of schedules from the lists of all partitions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use highwater_wire::feature_level;
@@ -103,6 +103,22 @@ impl Schedules {
             schedules: page.into_iter().take(limit).map(|(_, schedule)| schedule).collect(),
             next_page_token: next.map(Cursor::token).unwrap_or_default(),
         })
+    }
+
+    /// Counts the pending schedules of each topic. Needs [`feature_level::SCHEDULE_COUNTS`].
+    pub async fn count_pending(
+        &self,
+        deadline: Deadline,
+    ) -> Result<BTreeMap<String, u64>, ScheduleError> {
+        let partitions = 0..self.partitions().await?;
+        let calls = partitions.map(|it| self.call(it, Request::CountPending(true), deadline));
+        let mut counts = BTreeMap::new();
+        for response in join_all(calls).await {
+            for (topic, count) in response?.pending {
+                *counts.entry(topic).or_default() += count;
+            }
+        }
+        Ok(counts)
     }
 
     /// Lists all partitions, as far as every one of them has been examined.

@@ -150,9 +150,7 @@ impl Machine {
             Decoded::Leadership => {}
             Decoded::Schedule(id, Some(record)) => {
                 self.require_metadata(record.metadata_index);
-                if let Some(schedule) = &record.schedule
-                    && schedule.state() == ScheduleState::Scheduled
-                {
+                if let Some(schedule) = record.schedule.as_ref().filter(|it| it.record.is_some()) {
                     self.orphans.watch(&record.topic_id, &schedule.topic);
                 }
                 self.store.index.insert(&id, offset, &record);

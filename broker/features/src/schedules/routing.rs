@@ -49,7 +49,9 @@ impl Schedules {
             Request::Declare(declare) => {
                 declare.request.as_ref().is_some_and(|it| !it.validate_only)
             }
-            Request::Get(_) | Request::Read(_) | Request::List(_) => false,
+            Request::Get(_) | Request::Read(_) | Request::List(_) | Request::CountPending(_) => {
+                false
+            }
         };
         let call = CallScheduleCoordinatorRequest { partition, request: Some(request) };
         let mode = if is_write { RetryMode::IdempotentWrite } else { RetryMode::Read };

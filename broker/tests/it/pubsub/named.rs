@@ -361,7 +361,7 @@ async fn both_kinds_of_stream_reject_a_filter_that_can_match_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn loss_is_reported_until_a_stream_that_got_it_ends_cleanly() {
+async fn loss_is_reported_until_it_is_acknowledged() {
     let (broker, mut stub) = start_node(&[], &["deleted", "deleted"]).await;
     let client = highwater_client::Client::connect(&broker.broker.client_addr().to_string()).await;
     client.unwrap().admin().trim(TOPIC, 0, highwater_client::Start::Latest).await.unwrap();
@@ -369,16 +369,21 @@ async fn loss_is_reported_until_a_stream_that_got_it_ends_cleanly() {
         let mut subscriber = subscribe(&mut stub, 1).await;
         let reading = async {
             loop {
-                if let [reset] = subscriber.next().await.unwrap().unwrap().resets[..] {
-                    break reset.offset;
+                let response = subscriber.next().await.unwrap().unwrap();
+                if let ([reset], [receipt]) = (&response.resets[..], &response.reset_receipts[..]) {
+                    break (reset.offset, receipt.clone());
                 }
             }
         };
-        assert_eq!(soon("the reset", reading).await, 2);
-        subscriber
+        let (offset, receipt) = soon("the reset", reading).await;
+        assert_eq!(offset, 2);
+        (subscriber, receipt)
     };
     drop(told().await);
-    let mut subscriber = told().await;
+    let (mut subscriber, receipt) = told().await;
+    let mut report = Delivery::default();
+    report.receipt = receipt;
+    subscriber.settle(&[report], Outcome::Acknowledge);
     subscriber.close_sending();
     while subscriber.next().await.unwrap().is_some() {}
 

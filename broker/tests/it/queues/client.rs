@@ -188,6 +188,7 @@ impl Queue {
 
     pub(crate) async fn seek(&self, at: v1::position::At) -> Result<Vec<v1::QueueOffset>, Status> {
         let request = v1::QueueServiceSeekRequest {
+            unreported: 0,
             queue: QUEUE.into(),
             partition: None,
             position: position(at),

@@ -293,8 +293,12 @@ async fn a_million_waiting_events_are_counted_and_delivered_from_either_end() {
     queue.until_counts(|counts| (counts.ready, counts.acknowledged) == (events - 3, 3)).await;
     let last_three = i64::from(EVENTS) - 3;
     let to = position(position::At::Offset(last_three));
-    let seek =
-        v1::QueueServiceSeekRequest { queue: QUEUE.into(), partition: Some(0), position: to };
+    let seek = v1::QueueServiceSeekRequest {
+        queue: QUEUE.into(),
+        partition: Some(0),
+        position: to,
+        unreported: 0,
+    };
     queue.grpc().seek(seek).await.unwrap();
     finish_three_from(last_three).await;
     queue.until_counts(|counts| (counts.ready, counts.in_flight) == (0, 0)).await;

@@ -34,12 +34,18 @@ pub(super) async fn plan(
     let mut declared = Vec::new();
     let mut names = BTreeMap::new();
     for (name, entry) in &manifest.schedules {
-        let key = (entry.id.as_ref().unwrap_or(name).clone(), entry.topic.clone());
+        let (topic, context) = (&entry.topic, manifest.context(&format!("schedule {name}")));
+        // Otherwise a change of `topic` alone would leave a schedule in each topic.
+        if let Some(id) = entry.id.as_ref().filter(|_| !name.starts_with(&format!("{topic}/"))) {
+            let message = format!("with an 'id', the entry's name must begin with '{topic}/'");
+            return Err(Failure::usage(message).context(&context).hint(format!(
+                "name it '{topic}/{id}'; to move a schedule, first cancel it with 'broker-cli schedule cancel'"
+            )));
+        }
+        let key = (entry.id.as_ref().unwrap_or(name).clone(), topic.clone());
         if let Some(first) = names.insert(key.clone(), name) {
             let message = format!("schedule '{first}' has the same topic and ID");
-            return Err(
-                Failure::usage(message).context(&manifest.context(&format!("schedule {name}")))
-            );
+            return Err(Failure::usage(message).context(&context));
         }
         declared.push((name, entry, existing.remove(&key)));
     }
@@ -84,7 +90,7 @@ pub(super) async fn plan(
 }
 
 /// Handles an undeclared schedule that has the ID of a new one. The user may have changed the entry's
-/// `topic`, and both would publish. An explicit `id` states that they are different schedules.
+/// `topic`, and both would publish. An entry with an `id` has its topic in its name, so it is a new one.
 fn check_namesake(
     manifest: &Manifest,
     what: &str,
@@ -99,7 +105,7 @@ fn check_namesake(
     Err(Failure::usage(format!("its topic is '{other}', and cannot be changed to '{topic}'"))
         .context(&manifest.key_context(what, "topic"))
         .hint(format!(
-            "to move it, first cancel it with 'broker-cli schedule cancel'; to have one in each topic, add 'id: {id}' to this entry"
+            "to move it, first cancel it with 'broker-cli schedule cancel'; to have one in each topic, name this entry '{topic}/{id}' and add 'id: {id}'"
         )))
 }
 

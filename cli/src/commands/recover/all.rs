@@ -19,7 +19,7 @@ use super::{
 use crate::commands::{RETRY_BACKOFF, Session};
 use crate::env;
 use crate::failure::Failure;
-use crate::output::{self, count, notice, or_dash, table};
+use crate::output::{self, count, list, notice, or_dash, table};
 
 /// How long to wait for a leader. Just after a recovery, a node may not know it.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
@@ -174,6 +174,13 @@ pub(crate) async fn run(
     }
     if unlisted > 0 || recoveries.iter().any(|it| it.error.is_some()) {
         unlisted = drop_serving(&mut recoveries, candidates).await?;
+    }
+    let silent = Vec::from_iter(cluster.nodes.iter().filter(|it| !it.alive).map(|it| it.id));
+    if recoveries.is_empty() && !silent.is_empty() {
+        notice(&format!(
+            "warning: node {} does not respond, so its copies were not compared",
+            list(&silent)
+        ));
     }
     let data = Value::from_iter(recoveries.iter().map(Recovery::to_json));
     output::show(session.format(), &data, |_| recovery_table(&recoveries))?;

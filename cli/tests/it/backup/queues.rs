@@ -142,3 +142,15 @@ fn restored_queue_redrives_only_the_letters_that_were_waiting() {
         assert_eq!(cluster.json(&["queue", "redrive", "jobs", "-o", "json"])["reopened"], 1);
     }
 }
+
+#[test]
+fn restored_queue_reports_the_losses_that_no_worker_has_acknowledged() {
+    let cluster = start(&[], "a:0\nb:1\nc:2\n");
+    let path = &backup_path(&cluster);
+    cluster.run_ok(&["topic", "trim", "orders", "--to", "2", "--yes"]);
+    cluster.run_ok(&["backup", "create", path]);
+    let target = Cluster::start();
+    target.run_ok(&["backup", "restore", path]);
+    assert_exit(&target.cli(&["consume", "--queue", "jobs"]), 1, "has lost 2 of its unfinished");
+    assert_eq!(consume(&target, "jobs", &[]), "");
+}

@@ -121,9 +121,13 @@ fn topics_may_use_the_same_id_in_files() {
     assert_exit(&apply(&cluster, &team("billing")), 0, "");
     assert_exit(&apply(&cluster, &team("mail")), 2, "its topic is 'billing'");
     let second = team("mail").replace("every", "id: nightly, every");
+    assert_exit(&apply(&cluster, &second), 2, "name it 'mail/nightly'");
+    let second = second.replace("{nightly:", "{mail/nightly:");
     assert_exit(&apply(&cluster, &second), 0, "'billing' has a schedule 'nightly' too");
+    let moved = second.replace("topic: mail", "topic: billing");
+    assert_exit(&apply(&cluster, &moved), 2, "first cancel it");
     assert_exit(&apply(&cluster, &team("billing")), 0, "");
-    let twice = "schedules: {a: {topic: mail, every: 1d}, b: {topic: mail, id: a, every: 2d}}";
+    let twice = "schedules: {a: {topic: mail, every: 1d}, mail/b: {topic: mail, id: a, every: 2d}}";
     assert_exit(&apply(&cluster, twice), 2, "the same topic and ID");
 
     let exported = cluster.run_ok(&["export"]);

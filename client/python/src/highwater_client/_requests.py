@@ -6,6 +6,7 @@ import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from typing import NamedTuple
 
 from . import _proto as pb
 from ._errors import HighwaterError, MissedEventsError, UnavailableError, missed_events
@@ -25,6 +26,13 @@ _BUSY = (("highwater-busy", "true"),)
 _SETTINGS_AGE_S_MAX = 5
 # Below this feature level, a new leader keeps only the locks that are renewed within 2 s.
 _STORED_LOCKS_LEVEL = 7
+
+
+class Loss(NamedTuple):
+    """A report of lost jobs. The queue repeats it until its locks are acknowledged."""
+
+    error: MissedEventsError
+    locks: list[Lock]
 
 
 class QueueRequests:
@@ -85,9 +93,7 @@ class QueueRequests:
         self.queue, self.lock_s = queue, to_seconds("lock", queue.settings["lock"])
         self._filter = queue.settings.get("filter", "")
 
-    def receive(
-        self, count: int, *, is_busy: bool
-    ) -> tuple[list[Job], bool, MissedEventsError | None]:
+    def receive(self, count: int, *, is_busy: bool) -> tuple[list[Job], bool, Loss | None]:
         """Returns up to `count` jobs, whether the only one must run alone, and the queue's losses.
 
         Only a broker before 0.6.0 demands that a busy worker runs a job alone.
@@ -107,8 +113,11 @@ class QueueRequests:
         now, topic, lock_s = time.monotonic(), response.topic, response.lock_ms / 1000
         jobs = [Job(topic, it, Lock(it.receipt, now, lock_s)) for it in response.messages]
         must_run_alone = bool(jobs) and ("highwater-must-drain", "true") in call.initial_metadata()
-        next_offsets = {it.partition: it.next_offset for it in response.resets}
-        return jobs, must_run_alone, missed_events(topic, next_offsets) if next_offsets else None
+        if not response.resets:
+            return jobs, must_run_alone, None
+        error = missed_events(topic, {it.partition: it.next_offset for it in response.resets})
+        locks = [Lock(it.receipt, now, lock_s) for it in response.resets]
+        return jobs, must_run_alone, Loss(error, locks)
 
     def settle(
         self, outcomes: Mapping[Lock, Outcome], timeout_s: float = ATTEMPT_TIMEOUT_S

@@ -24,9 +24,10 @@ from . import _signals
 from ._errors import HighwaterError, MissedEventsError, UnavailableError
 from ._health import State, WorkerHealth, to_health
 from ._jobs import Job, Lock, Outcome
-from ._requests import QueueRequests, first_retriable
+from ._requests import Loss, QueueRequests, first_retriable
 from ._time import backoffs
 
+ACKNOWLEDGE = Outcome(pb.SETTLE_ACTION_ACKNOWLEDGE)
 _RELEASE = Outcome(pb.SETTLE_ACTION_RELEASE)
 _EXTEND = Outcome(pb.SETTLE_ACTION_EXTEND)
 # For brokers before 0.6.0. Without a delay, they would return a suspect with the next response.
@@ -331,15 +332,27 @@ class Session:
                 self._advance()
                 return
             is_busy = any(it.is_live for it in self._held)
-        jobs, must_run_alone, missed = self._requests.receive(count, is_busy=is_busy)
+        jobs, must_run_alone, loss = self._requests.receive(count, is_busy=is_busy)
         with self._mutex:
             if must_run_alone:
                 self._suspect = jobs[-1]._lock
             self._held.update((job._lock, None) for job in jobs)
             self._waiting.extend(jobs)
             self._advance()
-        if missed:
-            (self._on_missed_events or self._fail)(missed)
+        if loss:
+            self._report(loss)
+
+    def _report(self, loss: Loss) -> None:
+        with self._mutex:
+            self._held.update(dict.fromkeys(loss.locks))
+        outcome = _RELEASE
+        try:
+            (self._on_missed_events or self._fail)(loss.error)
+            outcome = ACKNOWLEDGE
+        finally:
+            with self._mutex:
+                self._finished.update(dict.fromkeys(loss.locks, outcome))
+                self._has_outcomes.notify()
 
     def _settle(self) -> None:
         with self._mutex:

@@ -7,7 +7,7 @@ import logging
 import threading
 from abc import ABC, abstractmethod
 from annotationlib import Format
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -22,11 +22,10 @@ from ._events import adapter, check_type_name, type_name
 from ._health import WorkerHealth, to_health
 from ._jobs import Job, Outcome, Postpone, Reject, Retry, unwrap_group
 from ._requests import QueueRequests
-from ._session import Session, log_fatal, logger
+from ._session import ACKNOWLEDGE, Session, log_fatal, logger
 from ._threads import Pool, in_thread, submit
 from ._time import Duration, to_seconds
 
-_ACKNOWLEDGE = Outcome(pb.SETTLE_ACTION_ACKNOWLEDGE)
 _RELEASE_UNHANDLED = Outcome(pb.SETTLE_ACTION_RELEASE, delay_ms=5_000)
 _REASON_BYTES_MAX = 1_024
 # Keeps a renewal below the broker's limit of 10,000 receipts.
@@ -69,8 +68,8 @@ class _BaseWorker(ABC):
             shutdown_timeout: How long a stopping worker waits for its handlers.
             time_limit: How long a handler may run before its job fails. An async handler is then
                 cancelled. A thread cannot be, and keeps its slot until it returns.
-            on_missed_events: A plain function that is called if the queue has lost unfinished
-                events. Without one, `run` raises that error.
+            on_missed_events: A function that is called if the queue has lost unfinished events.
+                Without one, `run` raises that error.
         """
         for name, count, least in ("concurrency", concurrency, 1), ("prefetch", prefetch, 0):
             if not isinstance(count, int) or not least <= count <= _JOBS_MAX:
@@ -79,8 +78,9 @@ class _BaseWorker(ABC):
         timeout_s = to_seconds("shutdown_timeout", shutdown_timeout)
         self._time_limit_s = _to_time_limit_s(time_limit)
         self._requests = QueueRequests(transport, queue)
+        report = partial(self._report, on_missed_events) if on_missed_events else None
         self._session = Session(
-            self._requests, concurrency, prefetch, timeout_s, self._start, on_missed_events
+            self._requests, concurrency, prefetch, timeout_s, self._start, report
         )
         self._pool = Pool("highwater-handler", concurrency)
         self._handlers: dict[str | None, _Handler] = {}
@@ -210,7 +210,7 @@ class _BaseWorker(ABC):
 
     @contextmanager
     def _settling(self, job: Job) -> Iterator[None]:
-        outcome = _ACKNOWLEDGE
+        outcome = ACKNOWLEDGE
         try:
             with _trace.within(job.header("traceparent"), job.header("tracestate")):
                 yield
@@ -227,6 +227,14 @@ class _BaseWorker(ABC):
                 return self._failure(job, error)
         # The job has timed out, or the exception cannot be converted to text.
         return Outcome(pb.SETTLE_ACTION_RETRY, type(error).__name__)
+
+    def _report(self, callback: Callable[[MissedEventsError], object], error: MissedEventsError) -> None:
+        if inspect.isawaitable(result := callback(error)):
+            self._wait_for(result)
+
+    @abstractmethod
+    def _wait_for(self, result: Awaitable[object]) -> None:
+        """Blocks the session's thread until `on_missed_events` has finished."""
 
     def _failure(self, job: Job, error: BaseException) -> Outcome:
         is_deliberate = isinstance(error, Retry | Reject)
@@ -281,6 +289,9 @@ class Worker(_BaseWorker):
     def _start(self, job: Job) -> None:
         self._pool.start(partial(self._context.copy().run, self._handle, job))
 
+    def _wait_for(self, result: Awaitable[object]) -> None:
+        raise TypeError("on_missed_events returned an awaitable, which needs AsyncWorker")
+
     def _handle(self, job: Job) -> None:
         with self._settling(job):
             handler = self._begin(job)
@@ -328,6 +339,9 @@ class AsyncWorker(_BaseWorker):
         is_awake = threading.get_ident() == self._loop_thread
         call_soon = self._loop.call_soon if is_awake else self._loop.call_soon_threadsafe
         call_soon(self._create_task, job, context=self._context)
+
+    def _wait_for(self, result: Awaitable[object]) -> None:
+        asyncio.run_coroutine_threadsafe(_middleware.await_fully(result), self._loop).result()
 
     def _create_task(self, job: Job) -> None:
         task = self._loop.create_task(self._handle(job))

@@ -164,6 +164,11 @@ async fn queue_is_told_once_what_it_has_missed() {
     broker.kill(0).await;
     broker.start_node(0).await;
 
+    // A consumer that never reads the report does not use it up.
+    let unread = client.queue("mail").subscribe().await.unwrap();
+    client.admin().describe_queue("mail").await.unwrap();
+    unread.close().await.unwrap();
+
     let mut messages = client.queue("mail").subscribe().await.unwrap();
     let missed = soon("the error", messages.next()).await.unwrap().unwrap_err();
     assert!(matches!(missed, QueueError::Missed { count: 2, next_offset: 2, .. }), "{missed}");

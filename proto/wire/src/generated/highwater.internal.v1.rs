@@ -1573,6 +1573,9 @@ pub struct QueueLetters {
     /// The number of waiting letters, if it is known.
     #[prost(uint64, optional, tag = "8")]
     pub waiting: ::core::option::Option<u64>,
+    /// The number of lost messages whose report no worker has acknowledged.
+    #[prost(uint64, tag = "9")]
+    pub unreported: u64,
 }
 /// A request about one mirror. Each can be repeated.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1817,12 +1820,16 @@ pub struct MirroredLetters {
     /// The Raft group of the queue's partition.
     #[prost(uint64, tag = "2")]
     pub raft_group: u64,
-    /// The Raft group of the partition that holds the letters.
+    /// The Raft group of the partition that holds the letters; 0 if they do not change, which needs
+    /// feature level 10.
     #[prost(uint64, tag = "3")]
     pub letter_group: u64,
     /// The offsets at which no letter is waiting, encoded as in RedrivenLetters.
     #[prost(uint64, repeated, tag = "4")]
     pub closed: ::prost::alloc::vec::Vec<u64>,
+    /// The number of lost messages whose report no worker has acknowledged.
+    #[prost(uint64, tag = "5")]
+    pub unreported: u64,
 }
 /// A WorkRequest with the state of the subscriber. Nodes before 0.6.0 read it as a WorkRequest.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2000,7 +2007,7 @@ pub struct CallQueueRequest {
     /// The request.
     #[prost(
         oneof = "call_queue_request::Request",
-        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
+        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
     )]
     pub request: ::core::option::Option<call_queue_request::Request>,
 }
@@ -2051,6 +2058,9 @@ pub mod call_queue_request {
         /// Counts the messages that a change would affect. Nodes before version 0.5.0 reject it.
         #[prost(message, tag = "18")]
         Count(super::CountMessages),
+        /// Sets the number of lost messages that a worker must be told of. Needs feature level 10.
+        #[prost(uint64, tag = "19")]
+        SetUnreported(u64),
     }
 }
 /// Selects queues.
@@ -2756,7 +2766,7 @@ pub struct CallScheduleCoordinatorRequest {
     /// The request.
     #[prost(
         oneof = "call_schedule_coordinator_request::Request",
-        tags = "2, 3, 4, 7, 5, 8"
+        tags = "2, 3, 4, 7, 5, 8, 9"
     )]
     pub request: ::core::option::Option<call_schedule_coordinator_request::Request>,
 }
@@ -2784,6 +2794,9 @@ pub mod call_schedule_coordinator_request {
         /// Stores a recurring schedule. Requires feature level 7.
         #[prost(message, tag = "8")]
         Declare(super::DeclareSchedule),
+        /// Counts the pending schedules. Requires feature level 10.
+        #[prost(bool, tag = "9")]
+        CountPending(bool),
     }
 }
 /// A recurring schedule.
@@ -2859,6 +2872,12 @@ pub struct CallScheduleCoordinatorResponse {
     /// For a declaration: false if the same schedule already existed.
     #[prost(bool, tag = "5")]
     pub changed: bool,
+    /// For a count: the number of pending schedules, by topic.
+    #[prost(btree_map = "string, uint64", tag = "6")]
+    pub pending: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 /// A relay's batch for a partition that this node leads.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4984,10 +5003,13 @@ pub struct QueueChange {
     /// How many of `expired` count as `gaps` or `filtered` instead.
     #[prost(uint64, tag = "17")]
     pub expired_excluded: u64,
-    /// How many lost messages a worker has been told of. Only if it is present must workers be told of
-    /// this change's losses. Needs feature level 10.
-    #[prost(uint64, optional, tag = "18")]
-    pub reported: ::core::option::Option<u64>,
+    /// How many more messages a worker must be told were lost. This field and the following one need
+    /// feature level 10.
+    #[prost(uint64, tag = "18")]
+    pub lost: u64,
+    /// Raises the state's `reported` to this value.
+    #[prost(uint64, tag = "19")]
+    pub reported: u64,
 }
 /// Messages with equal locks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5204,9 +5226,12 @@ pub struct QueueStateImage {
     /// Whether the queue has held its unfinished messages ever since its start or its last seek.
     #[prost(bool, tag = "19")]
     pub has_always_held: bool,
-    /// The number of lost messages that no worker has been told of.
+    /// The number of messages that were deleted or lost to damage before they were finished.
     #[prost(uint64, tag = "20")]
-    pub unreported: u64,
+    pub lost: u64,
+    /// How many of them are in reports that a worker has acknowledged.
+    #[prost(uint64, tag = "21")]
+    pub reported: u64,
 }
 /// How a queue affects the deletion of its topic's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

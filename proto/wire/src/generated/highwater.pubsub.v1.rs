@@ -186,7 +186,7 @@ pub struct SubscribeResponse {
     /// The receipts whose locks were lost, settled or not. Their events may be delivered again.
     #[prost(string, repeated, tag = "4")]
     pub lost: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Where reading continues after events that are gone. One stream of a named subscription is told.
+    /// Where reading continues after events that are gone.
     #[prost(message, repeated, tag = "5")]
     pub resets: ::prost::alloc::vec::Vec<Position>,
     /// Only in the first response: the settings that apply, without `start`. A node before version
@@ -197,6 +197,10 @@ pub struct SubscribeResponse {
     /// it to exist, it was deleted, and delivery begins again at `start`.
     #[prost(bool, tag = "7")]
     pub created: bool,
+    /// For a named stream: one receipt for each of `resets`. Acknowledge it like an event's, or the
+    /// reset is delivered again when its lock ends.
+    #[prost(string, repeated, tag = "8")]
+    pub reset_receipts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// One delivery of an event.
 #[non_exhaustive]

@@ -3800,6 +3800,9 @@ pub struct QueueProgress {
     /// The messages below `end_offset` that are not finished, in ascending order.
     #[prost(int64, repeated, tag = "2")]
     pub unfinished: ::prost::alloc::vec::Vec<i64>,
+    /// The number of lost messages whose report no worker has acknowledged.
+    #[prost(uint64, tag = "3")]
+    pub unreported: u64,
 }
 /// A worker that is connected, or holds locks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4090,12 +4093,12 @@ pub struct WorkDelivery {
     /// worker should then pull nothing until it holds nothing, for at most 1 s.
     #[prost(bool, tag = "3")]
     pub must_drain: bool,
-    /// The losses that no worker has been told of, possibly without messages. They are repeated if the
-    /// stream breaks before the worker has settled anything in their partitions.
+    /// The losses that no worker has acknowledged, possibly without messages.
     #[prost(message, repeated, tag = "4")]
     pub resets: ::prost::alloc::vec::Vec<QueueReset>,
 }
-/// Messages that were deleted or lost before a worker finished them.
+/// A report of messages that were deleted or lost before a worker finished them. Like a message, it
+/// is locked for one worker, and is delivered again unless that worker acknowledges it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueReset {
     /// Their partition.
@@ -4107,6 +4110,9 @@ pub struct QueueReset {
     /// The first offset that the queue has not finished.
     #[prost(int64, tag = "3")]
     pub next_offset: i64,
+    /// Settles the report. Its fields are opaque.
+    #[prost(message, optional, tag = "4")]
+    pub receipt: ::core::option::Option<QueueReceipt>,
 }
 /// The outcome of a WorkSettle.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4158,7 +4164,7 @@ pub struct QueueServiceReceiveResponse {
     /// The duration of their locks.
     #[prost(uint64, tag = "4")]
     pub lock_ms: u64,
-    /// The losses that no worker has been told of, possibly without messages.
+    /// The losses that no worker has acknowledged, possibly without messages.
     #[prost(message, repeated, tag = "5")]
     pub resets: ::prost::alloc::vec::Vec<QueueReset>,
 }
@@ -4267,6 +4273,10 @@ pub struct QueueServiceSeekRequest {
     /// The first message to deliver. An offset outside the log fails with OFFSET_OUT_OF_RANGE.
     #[prost(message, optional, tag = "3")]
     pub position: ::core::option::Option<Position>,
+    /// For a restore: unless it is 0, it becomes each moved partition's `QueueProgress.unreported`.
+    /// Below feature level 10, queues report no losses.
+    #[prost(uint64, tag = "4")]
+    pub unreported: u64,
 }
 /// The queue was moved.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::writer::{NewFile, StagedCompaction, UnlistedFiles};
-use super::{CompactedManifest, Shared, open_segment};
+use super::{CompactedManifest, CompactedSegment, Shared, open_segment};
 use crate::error::StorageError;
 
 /// Receives the files of a manifest in order. Dropping it before `finish` removes them.
@@ -13,11 +13,11 @@ use crate::error::StorageError;
 pub struct CompactedReceiver {
     files: UnlistedFiles,
     remote: CompactedManifest,
-    /// Number of complete segments.
-    segments_received: usize,
     current: Option<NewFile>,
-    /// The manifest with local file numbers.
+    /// The complete segments, with local file numbers.
     local: CompactedManifest,
+    /// Files that an interrupted transfer has received, and that this one has not reached yet.
+    kept: Vec<CompactedSegment>,
 }
 
 /// The next byte range to fetch.
@@ -34,18 +34,37 @@ pub struct FileRange {
 impl CompactedReceiver {
     pub(super) fn new(shared: Arc<Shared>, remote: CompactedManifest) -> Self {
         let local = CompactedManifest { segments: Vec::new(), ..remote };
-        Self {
-            files: UnlistedFiles::new(shared),
-            remote,
-            segments_received: 0,
-            current: None,
-            local,
+        Self { files: UnlistedFiles::new(shared), remote, current: None, local, kept: Vec::new() }
+    }
+
+    /// Takes the complete files of an interrupted transfer that are in this manifest too, and removes
+    /// its other files.
+    #[must_use]
+    pub fn resume(mut self, mut interrupted: Self) -> Self {
+        if !Arc::ptr_eq(self.files.shared(), interrupted.files.shared()) {
+            return self;
+        }
+        for segment in interrupted.local.segments.into_iter().chain(interrupted.kept) {
+            if self.remote.segments.iter().any(|remote| is_copy(&segment, remote)) {
+                self.files.take_from(&mut interrupted.files, segment.file);
+                self.kept.push(segment);
+            }
+        }
+        self.skip_kept();
+        self
+    }
+
+    fn skip_kept(&mut self) {
+        while let Some(remote) = self.remote.segments.get(self.local.segments.len())
+            && let Some(at) = self.kept.iter().position(|kept| is_copy(kept, remote))
+        {
+            self.local.segments.push(self.kept.swap_remove(at));
         }
     }
 
     /// Returns the range to fetch next, or `None` when the transfer is complete.
     pub fn wanted(&self) -> Option<FileRange> {
-        let info = self.remote.segments.get(self.segments_received)?;
+        let info = self.remote.segments.get(self.local.segments.len())?;
         let from = self.current.as_ref().map_or(0, |file| file.bytes);
         Some(FileRange { file: info.file, from, bytes: info.bytes - from })
     }
@@ -54,7 +73,7 @@ impl CompactedReceiver {
     /// transfer cannot continue.
     pub fn take(&mut self, data: &[u8]) -> Result<(), StorageError> {
         let Some(wanted) = self.wanted() else { return Ok(()) };
-        let info = self.remote.segments[self.segments_received];
+        let info = self.remote.segments[self.local.segments.len()];
         let mut file = match self.current.take() {
             Some(file) => file,
             None => self.files.create()?,
@@ -73,11 +92,11 @@ impl CompactedReceiver {
             let detail = "the received file's checksum does not match the manifest";
             return Err(StorageError::corrupt(&path, info.first_index, detail));
         }
-        let local_segment = super::CompactedSegment { file: number, ..info };
+        let local_segment = CompactedSegment { file: number, ..info };
         let shared = self.files.shared();
         open_segment(&*shared.disk, &shared.dir, &local_segment)?;
         self.local.segments.push(local_segment);
-        self.segments_received += 1;
+        self.skip_kept();
         Ok(())
     }
 
@@ -90,4 +109,9 @@ impl CompactedReceiver {
         self.files.shared().sync_dirs()?;
         Ok(StagedCompaction::received(self.files, self.local))
     }
+}
+
+/// Whether a local file has the contents of the sender's.
+fn is_copy(local: &CompactedSegment, remote: &CompactedSegment) -> bool {
+    CompactedSegment { file: remote.file, ..*local } == *remote
 }

@@ -236,6 +236,39 @@ fn compacted_world() -> World {
 }
 
 #[test]
+fn resumed_transfer_fetches_only_the_files_that_it_lacks() {
+    let mut world = World::new(1);
+    world.append(&Vec::from_iter(0..120));
+    world.log.roll().unwrap();
+    world.compact().unwrap();
+    let (reader, remote) = (world.part.reader(), world.part.manifest().unwrap());
+    let fetch = |receiver: &mut CompactedReceiver| {
+        let wanted = receiver.wanted()?;
+        let data = reader.read_file(wanted.file, wanted.from, wanted.bytes).unwrap().unwrap();
+        receiver.take(&data).unwrap();
+        Some(wanted.file)
+    };
+    let files = Vec::from_iter(remote.segments.iter().map(|segment| segment.file));
+    let stored = || world.disk.list(&Path::new(DIR).join(DIR_NAME)).unwrap().len();
+    let before = stored();
+
+    // The first transfer has files 0, 2 and 3, and the second needs 1 and those after it.
+    let (mut first, mut second) = (remote.clone(), remote);
+    first.segments.remove(1);
+    second.segments.remove(0);
+    let mut interrupted = reader.receiver(first);
+    (0..3).for_each(|_| _ = fetch(&mut interrupted).unwrap());
+    let mut receiver = reader.receiver(second).resume(interrupted);
+    assert_eq!(stored(), before + 2);
+    let fetched = Vec::from_iter(std::iter::from_fn(|| fetch(&mut receiver)));
+    assert_eq!(fetched, [&files[1..2], &files[4..]].concat());
+    let staged = receiver.finish().unwrap();
+    assert_eq!(stored(), before + files.len() - 1);
+    drop(staged);
+    assert_eq!(stored(), before);
+}
+
+#[test]
 fn unlisted_and_abandoned_files_are_removed() {
     let mut world = compacted_world();
     let dir = Path::new(DIR).join(DIR_NAME);

@@ -34,6 +34,12 @@ impl UnlistedFiles {
         &self.shared
     }
 
+    /// Takes over the file with this number.
+    pub(super) fn take_from(&mut self, other: &mut Self, number: u64) {
+        let name = super::file_name(number);
+        self.paths.extend(other.paths.extract_if(.., |path| path.ends_with(&name)));
+    }
+
     /// Creates the next file.
     pub(super) fn create(&mut self) -> Result<NewFile, StorageError> {
         let (number, path) = self.shared.new_file()?;

@@ -6,7 +6,7 @@ use highwater_wire::internal::NodeImage;
 use highwater_wire::timestamp::rfc3339;
 use highwater_wire::v1;
 
-use super::reports::{Silence, WrongDirectory};
+use super::reports::{AddressProbes, Silence, WrongDirectory};
 use crate::cluster::NodeId;
 use crate::findings::{Finding, Kind, Step, list_topics};
 
@@ -23,6 +23,8 @@ pub struct Availability {
 pub(super) struct Outage {
     pub(super) node: NodeImage,
     wrong_directory: Option<WrongDirectory>,
+    /// Whether it responds at its address, as one does that cannot load the metadata.
+    is_running: bool,
     partitions: usize,
     leaderless_partitions: usize,
     /// The topics of the leaderless partitions.
@@ -46,8 +48,18 @@ pub struct DeadNode {
 }
 
 impl Outage {
-    pub(super) fn new(node: NodeImage, wrong_directory: Option<WrongDirectory>) -> Self {
-        Self { node, wrong_directory, partitions: 0, leaderless_partitions: 0, topics: Vec::new() }
+    pub(super) fn new(node: NodeImage, probes: &AddressProbes) -> Self {
+        let wrong = probes.wrong_directories.iter().find(|(id, _)| *id == node.id);
+        let (wrong_directory, is_running) =
+            (wrong.map(|it| it.1), probes.running.contains(&node.id));
+        Self {
+            node,
+            wrong_directory,
+            is_running,
+            partitions: 0,
+            leaderless_partitions: 0,
+            topics: Vec::new(),
+        }
     }
 
     /// Counts a partition if it has a replica on the node. Partitions must be grouped by topic.
@@ -150,6 +162,9 @@ impl Outage {
                      empty one and this cluster's seeds, and run 'broker-cli {add_node}'{then_recover}."
                 ))
                 .remedy([start_empty, Step::Run(&add_node)].into_iter().chain(recover)),
+            None if self.is_running => restart(finding).advise(
+                "It is running, but sends no messages; 'broker-cli cluster health' with it as --server shows why.",
+            ),
             None => restart(finding)
                 .advise(format!(
                     "Restart it, or check its load and network; if it is lost for good, add a node and run 'broker-cli {remove_node}'{then_recover}."
@@ -190,7 +205,7 @@ mod tests {
     #[test]
     fn line_states_since_when_what_works_and_what_to_do() {
         let node = NodeImage { id: 3, internal_address: "node3:7421".into(), ..Default::default() };
-        let mut outage = Outage::new(node, None);
+        let mut outage = Outage::new(node, &AddressProbes::default());
         let line = |outage: &Outage, leaderless_partitions| {
             let cluster =
                 Availability { partitions: 4, leaderless_partitions, ..Default::default() };

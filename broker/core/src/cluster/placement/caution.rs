@@ -72,7 +72,7 @@ impl ClusterState {
     }
 
     /// Whether a node has been down or crashing for so long that its replicas should be elsewhere.
-    fn is_overdue(&self, node: &NodeFacts) -> bool {
+    pub(super) fn is_overdue(&self, node: &NodeFacts) -> bool {
         !node.is_in_maintenance && node.outage().is_some_and(|it| it >= self.policy.replace_after)
     }
 

@@ -81,11 +81,16 @@ impl ClusterState {
         if stuck == Stuck::NoRoom {
             cause.extend(unfit.iter().map(|(id, why)| format!("; node {id} {}", why.describe())));
         }
+        let may_become_fit = |(id, why): &(NodeId, Unfit)| match why {
+            Unfit::Starting => true,
+            Unfit::Crashing => !self.node(*id).is_some_and(|it| self.is_overdue(it)),
+            _ => false,
+        };
         // Otherwise the return of a node, or the end of its probation, may resolve it.
         let is_lasting = (is_lost || self.active().all(NodeFacts::is_up))
             && !(is_lost && node.is_some_and(|it| self.is_up(it)))
             && stuck != Stuck::Unmeasured
-            && unfit.iter().all(|(_, why)| !matches!(why, Unfit::Starting | Unfit::Crashing));
+            && !unfit.iter().any(may_become_fit);
         if !is_lasting {
             return Kind::BalancingWaits.of_cluster(cause).advise(advice);
         }

@@ -1,18 +1,21 @@
 //! Transfers the compacted segments that a snapshot refers to, from the node that sent it.
 //!
 //! Transfers for a few Raft groups run concurrently, each with one chunk in flight. The replica
-//! installs the result. A failed transfer is not retried, because the leader sends a newer
-//! snapshot.
+//! installs the result. After a failure the leader sends a newer snapshot, whose transfer keeps the
+//! files that have not changed.
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
 use highwater_storage::{CompactedReceiver, StagedCompaction};
 use highwater_wire::internal::{ReadCompactedRequest, ReadCompactedResponse};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::Repairs;
-use crate::cluster::NodeId;
+use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
 use crate::replica::SegmentTransfer;
 
@@ -20,51 +23,83 @@ use crate::replica::SegmentTransfer;
 const CHUNK_BYTES: u64 = 1 << 20;
 /// Maximum number of concurrent transfers.
 const PULLS_MAX: usize = 4;
+/// How long the files of an interrupted transfer wait for the next. They may have erased events.
+const RESUME_WAIT: Duration = Duration::from_secs(30);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+struct Transfers {
+    running: AtomicUsize,
+    /// Each with the monotonic time at which its files are removed.
+    interrupted: Mutex<HashMap<GroupId, (CompactedReceiver, Duration)>>,
+}
 
 impl Repairs<'_> {
     /// Runs requested transfers until the node stops.
-    pub(crate) async fn pull_loop(self, mut transfers: mpsc::UnboundedReceiver<SegmentTransfer>) {
-        let running = &AtomicUsize::new(0);
-        let requests = futures::stream::poll_fn(|context| transfers.poll_recv(context));
-        let pulls = requests.for_each_concurrent(PULLS_MAX, |it| self.pull(it, running));
-        self.node.inner.cancel.run_until_cancelled(pulls.boxed()).await;
+    pub(crate) async fn pull_loop(self, mut requests: mpsc::UnboundedReceiver<SegmentTransfer>) {
+        let transfers = &Transfers::default();
+        let requests = futures::stream::poll_fn(|context| requests.poll_recv(context));
+        let pulls = requests.for_each_concurrent(PULLS_MAX, |it| self.pull(it, transfers));
+        let both = futures::future::join(pulls, self.expire_interrupted(transfers));
+        self.node.inner.cancel.run_until_cancelled(both.boxed()).await;
     }
 
-    async fn pull(self, transfer: SegmentTransfer, running: &AtomicUsize) {
+    async fn expire_interrupted(self, transfers: &Transfers) {
+        loop {
+            tokio::time::sleep(EXPIRY_INTERVAL).await;
+            let now = self.node.inner.deps.clock.monotonic();
+            let expired =
+                Vec::from_iter(transfers.interrupted.lock().extract_if(|_, it| it.1 <= now));
+            if !expired.is_empty() {
+                self.node.run_blocking(|| drop(expired)).await;
+            }
+        }
+    }
+
+    async fn pull(self, transfer: SegmentTransfer, transfers: &Transfers) {
         let SegmentTransfer { group, from_node, receiver, done } = transfer;
-        running.fetch_add(1, Ordering::Relaxed);
-        done(self.receive(group, from_node, receiver, running).await);
-        running.fetch_sub(1, Ordering::Relaxed);
+        transfers.running.fetch_add(1, Ordering::Relaxed);
+        done(self.receive(group, from_node, receiver, transfers).await);
+        transfers.running.fetch_sub(1, Ordering::Relaxed);
     }
 
     async fn receive(
         self,
-        group_id: u64,
+        group_id: GroupId,
         from_node: NodeId,
         mut receiver: CompactedReceiver,
-        running: &AtomicUsize,
+        transfers: &Transfers,
     ) -> Result<StagedCompaction, String> {
+        let unknown = || format!("the address of node {from_node} is unknown");
+        let address = self.node.other_nodes().remove(&from_node).ok_or_else(unknown)?;
         let first = receiver.wanted().map(|wanted| wanted.file);
+        let interrupted = transfers.interrupted.lock().remove(&group_id);
+        if let Some((interrupted, _)) = interrupted {
+            receiver = self.node.run_blocking(|| receiver.resume(interrupted)).await;
+        }
         while let Some(wanted) = receiver.wanted() {
-            let unknown = || format!("the address of node {from_node} is unknown");
-            let address = self.node.other_nodes().remove(&from_node).ok_or_else(unknown)?;
             let request = ReadCompactedRequest {
                 group_id,
                 file: wanted.file,
                 from: wanted.from,
                 bytes_max: wanted.bytes.min(CHUNK_BYTES),
             };
-            let transfers = || running.load(Ordering::Relaxed);
-            self.node.pace_transfer(group_id, from_node, request.bytes_max, transfers).await;
-            let response = self.node.inner.deps.calls.read_compacted(&address, request).await;
-            let ReadCompactedResponse { data, first_file } =
-                response.map_err(|it| it.to_string())?;
-            if first_file.is_some() && first_file != first {
-                return Err("the received files may have events that a trim has erased".to_owned());
-            }
-            let written =
-                self.node.run_blocking(move || receiver.take(&data).map(|()| receiver)).await;
-            receiver = written.map_err(|error| error.to_string())?;
+            let running = || transfers.running.load(Ordering::Relaxed);
+            self.node.pace_transfer(group_id, from_node, request.bytes_max, running).await;
+            let why = match self.node.inner.deps.calls.read_compacted(&address, request).await {
+                Ok(ReadCompactedResponse { data, first_file })
+                    if first_file.is_none() || first_file == first =>
+                {
+                    let write = move || receiver.take(&data).map(|()| receiver);
+                    receiver = self.node.run_blocking(write).await.map_err(|it| it.to_string())?;
+                    continue;
+                }
+                Ok(_) => "the first file may have events that a trim has erased".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            let until = self.node.inner.deps.clock.monotonic() + RESUME_WAIT;
+            transfers.interrupted.lock().insert(group_id, (receiver, until));
+            return Err(why);
         }
         self.node.run_blocking(|| receiver.finish()).await.map_err(|error| error.to_string())
     }

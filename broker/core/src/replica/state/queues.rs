@@ -149,8 +149,10 @@ pub struct QueueState {
     pub expired_end_offset: u64,
     /// The number of finished offsets of this generation that compaction had removed.
     pub compacted: u64,
-    /// How many of the expired and compacted offsets no worker has been told of.
-    pub unreported: u64,
+    /// The number of messages that were deleted or lost to damage before they were finished.
+    pub lost: u64,
+    /// How many of them are in reports that a worker has acknowledged.
+    pub reported: u64,
     pub locks: StoredLocks,
     pub dead_lettered: u64,
     pub dropped: u64,
@@ -257,7 +259,6 @@ impl QueueState {
         self.unhandled = [change.dead_lettered, change.dropped, change.purged, change.gaps]
             .into_iter()
             .fold(self.unhandled.saturating_sub(reopened), u64::saturating_add);
-        let expired_before = self.expired;
         for range in OffsetSet::decode(&change.expired) {
             self.expired_end_offset = self.expired_end_offset.max(range.end);
             self.expired = self.expired.saturating_add(self.unfinished(range.clone()).len());
@@ -278,10 +279,8 @@ impl QueueState {
         OffsetSet::decode(&change.unlocked).for_each(|range| self.locks.remove(range));
         self.locks.insert(&change.locked);
         self.compacted = self.compacted.saturating_add(change.compacted);
-        if let Some(reported) = change.reported {
-            let lost = self.expired.saturating_sub(expired_before).saturating_add(change.compacted);
-            self.unreported = self.unreported.saturating_add(lost).saturating_sub(reported);
-        }
+        self.lost = self.lost.saturating_add(change.lost);
+        self.reported = self.reported.max(change.reported).min(self.lost);
     }
 
     fn seek(&mut self, offset: u64) {
@@ -345,7 +344,8 @@ impl QueueState {
             redriven: self.redriven.clone(),
             locked: self.locks.to_proto(),
             compacted: self.compacted,
-            unreported: self.unreported,
+            lost: self.lost,
+            reported: self.reported,
         }
     }
 
@@ -368,7 +368,8 @@ impl QueueState {
             route: image.route.clone(),
             redriven: image.redriven.clone(),
             compacted: image.compacted,
-            unreported: image.unreported,
+            lost: image.lost,
+            reported: image.reported,
             ..Self::default()
         };
         image.failed.iter().for_each(|message| state.set_failed(message.clone()));
@@ -404,7 +405,8 @@ mod tests {
                     unlocked,
                     locked,
                     compacted,
-                    reported: compacted.checked_sub(3),
+                    lost: compacted,
+                    reported: compacted / 2,
                     purged: compacted,
                     filtered: compacted,
                     seek_offset,

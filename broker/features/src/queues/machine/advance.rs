@@ -17,7 +17,8 @@ impl Queue {
         (self.ready, self.suspects, self.locks, self.reservation) = Default::default();
         (self.backoffs, self.keys, self.unscanned, self.long_reasons) = Default::default();
         self.dead_letters.waiting.clear();
-        (self.pending.compacted, self.pending.gaps, self.pending.expired_excluded) = (0, 0, 0);
+        (self.pending.skipped, self.pending.expired_excluded, self.pending.lost) =
+            Default::default();
         (self.survey, self.pending.excluded, self.pending.passed) = Default::default();
     }
 
@@ -60,7 +61,6 @@ impl Queue {
         let reserved = self.renew_reservation();
         self.writing = std::mem::take(&mut self.pending);
         let mut change = self.writing.to_proto();
-        change.reported = self.reported_with(&change);
         self.write_locks(&mut change);
         change.locked.extend(reserved);
         change
@@ -124,6 +124,7 @@ impl Queue {
         }
         let (now, running) = (self.now(), self.context.running);
         self.expire_deleted();
+        self.report.take_if(|lock| lock.expires_at <= now);
         if self.reservation.deadline().is_some_and(|at| at <= now) {
             self.end_reservation();
         }
@@ -158,6 +159,7 @@ impl Queue {
             self.next_timer,
             grace,
             self.reservation.deadline(),
+            self.report.as_ref().map(|lock| lock.expires_at),
             self.next_relay_step_at(),
             self.next_pass_at(),
             self.next_survey_at(),

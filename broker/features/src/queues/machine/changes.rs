@@ -28,9 +28,9 @@ pub(super) struct Changes {
     /// Those of them whose worker waits to learn of its lock, and those that were released.
     pub(super) promised: OffsetSet,
     pub(super) released: OffsetSet,
-    pub(super) compacted: u64,
-    pub(super) gaps: u64,
-    /// How many lost messages a worker has been told of.
+    /// The finished offsets in which a delivery's read found no event.
+    pub(super) skipped: Tally,
+    pub(super) lost: u64,
     pub(super) reported: u64,
     /// The finished offsets that the survey has excluded, and how many of them are in `expired`.
     pub(super) excluded: Tally,
@@ -73,6 +73,7 @@ impl Changes {
 
     /// Returns the change without its locks, which are read from leader memory.
     pub(super) fn to_proto(&self) -> QueueChange {
+        let unread = self.skipped + self.excluded;
         QueueChange {
             start_offset: self.start_offset,
             retention: self.retention.map(Into::into),
@@ -85,9 +86,11 @@ impl Changes {
             purged: self.purged,
             route: self.route.clone(),
             redriven: self.redriven.clone(),
-            compacted: self.compacted + self.excluded.compacted,
-            gaps: self.gaps + self.excluded.gaps,
-            filtered: self.excluded.filtered,
+            compacted: unread.removed(),
+            gaps: unread.gaps,
+            filtered: unread.filtered,
+            lost: self.lost,
+            reported: self.reported,
             expired_excluded: self.expired_excluded,
             ..QueueChange::default()
         }

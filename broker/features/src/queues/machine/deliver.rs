@@ -11,6 +11,7 @@ use super::LOCK_RELIANCE;
 use super::messages::{Availability, Receipt, Worker};
 use super::queue::{Durability, Lock, Queue};
 use super::stamp::Stamp;
+use super::survey::{Exclusions, Missing};
 use crate::cluster::QueueOrder;
 
 /// With a filter, this many messages are admitted together, so that they wait for one commit.
@@ -181,19 +182,19 @@ impl Queue {
     }
 
     /// Takes the offset and key of every record in `offsets`, in order. It ignores those that it
-    /// knows, and those for which it has no room. `removed_end` is as in [`Self::skip_gap`].
+    /// knows, and those for which it has no room.
     pub(in crate::queues) fn scanned<'a>(
         &mut self,
         offsets: Range<u64>,
         records: impl IntoIterator<Item = (u64, Option<&'a [u8]>)>,
-        removed_end: u64,
+        missing: Missing,
     ) {
         if self.is_moving() || offsets.start > self.frontier {
             return;
         }
         let mut expected = offsets.start;
         for (offset, key) in records {
-            self.skip_gap(expected..offset, removed_end);
+            self.skip_gap(expected..offset, missing);
             expected = offset + 1;
             if (self.has_filter() && offset >= self.frontier) || !self.admit(offset) {
                 return;
@@ -210,12 +211,11 @@ impl Queue {
                 false => self.offer(offset),
             }
         }
-        self.skip_gap(expected..offsets.end, removed_end);
+        self.skip_gap(expected..offsets.end, missing);
     }
 
-    /// Finishes offsets that have no message, such as markers and aborted records. Any
-    /// gap below `removed_end` may have been a job, and counts as expired.
-    pub(in crate::queues) fn skip_gap(&mut self, mut offsets: Range<u64>, removed_end: u64) {
+    /// Finishes offsets that have no message, such as markers and aborted records.
+    pub(in crate::queues) fn skip_gap(&mut self, mut offsets: Range<u64>, missing: Missing) {
         if self.has_filter() {
             // The survey may know that the later ones never matched.
             offsets.end = offsets.end.min(self.frontier);
@@ -225,10 +225,13 @@ impl Queue {
             unclaimed.ranges().for_each(|range| self.pending.acknowledged.insert(range));
             self.pending.has_gaps |= !unclaimed.is_empty();
             if self.context.stores_locks {
-                let removed = unclaimed.within(0..removed_end);
-                let removed: u64 = removed.map(|it| it.end - it.start).sum();
-                self.pending.compacted += removed;
-                self.pending.gaps += unclaimed.len() - removed;
+                let mut found = Exclusions::default();
+                for range in unclaimed.ranges() {
+                    found.insert_missing(range, missing, self.state.has_always_held);
+                }
+                let tally = found.tally(0..u64::MAX);
+                self.pending.skipped = self.pending.skipped + tally;
+                self.count_lost(tally.lost);
             }
         }
     }

@@ -97,7 +97,7 @@ impl Queue {
             dead_lettering,
             stuck,
             acknowledged: finished.saturating_sub(expired + filtered) + excluded.gaps,
-            expired: expired + excluded.compacted,
+            expired: expired + excluded.removed(),
             dead_lettered: state.dead_lettered,
             dropped: state.dropped,
         };
@@ -163,6 +163,7 @@ impl Queue {
         v1::QueueProgress {
             end_offset: wire(end_offset),
             unfinished: unfinished.ranges().flatten().map(wire).collect(),
+            unreported: self.unreported(),
         }
     }
 

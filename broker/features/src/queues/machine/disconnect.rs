@@ -53,7 +53,7 @@ impl Queue {
                 }
             }
         }
-        self.end_report(worker, how);
+        self.report.take_if(|lock| lock.worker.is(worker) && !has_moved(&lock.worker));
         if how == Disconnect::Broken {
             self.detect_outage(worker);
         }

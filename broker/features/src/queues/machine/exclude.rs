@@ -37,7 +37,7 @@ pub(in crate::queues) struct SurveyRequest {
     pub(in crate::queues) filter: Option<DeliveryFilter>,
     pub(in crate::queues) kept: KeptRanges,
     pub(in crate::queues) visibility: Visibility,
-    /// See [`Queue::has_always_held`].
+    /// See [`QueueState::has_always_held`](crate::replica::QueueState::has_always_held).
     pub(in crate::queues) has_always_held: bool,
 }
 
@@ -55,11 +55,6 @@ impl SurveyRequest {
 impl Queue {
     pub(in crate::queues) fn has_filter(&self) -> bool {
         self.definition.kept.filters(self.definition.settings.filter.as_ref())
-    }
-
-    /// Whether compaction cannot have removed a message while it was unfinished.
-    pub(in crate::queues) fn has_always_held(&self) -> bool {
-        self.state.has_always_held
     }
 
     /// Returns the end of the readable offsets that may be excluded.
@@ -115,20 +110,23 @@ impl Queue {
             filter: self.definition.settings.filter.clone(),
             kept: self.definition.kept.clone(),
             visibility: self.visibility(),
-            has_always_held: self.has_always_held(),
+            has_always_held: self.state.has_always_held,
         }
     }
 
     /// Returns whether the survey should continue although no request waits for it.
     pub(in crate::queues) fn wants_survey(&mut self) -> bool {
-        let lag_max = if self.next_survey_at().is_some() { UNFILTERED_LAG_MAX } else { 0 };
+        let lag_max = if self.workers_survey_until().is_some() { UNFILTERED_LAG_MAX } else { 0 };
         (self.has_filter() || self.survey_lag() > lag_max) && self.survey_request().is_some()
     }
 
     /// Returns when the survey stops leaving its lag to the workers, if it still does.
+    fn workers_survey_until(&self) -> Option<Duration> {
+        Some(self.requested_at? + UNFILTERED_LAG_TIME).filter(|at| *at > self.now())
+    }
+
     pub(super) fn next_survey_at(&self) -> Option<Duration> {
-        let at = self.requested_at? + UNFILTERED_LAG_TIME;
-        (at > self.now() && self.survey_lag() > 0).then_some(at)
+        self.workers_survey_until().filter(|_| self.survey_lag() > 0)
     }
 
     /// Returns whether the survey continues within `offsets`, where no delivery needs it yet.
@@ -277,8 +275,9 @@ impl Queue {
     pub(super) fn expire(&mut self, offsets: &OffsetSet) {
         debug_assert!(!self.has_lock_on(offsets), "a locked message expires");
         debug_assert!(offsets.end() <= self.log_start(), "a retained message expires");
-        let tally = Tally { compacted: 0, ..self.survey.tally(offsets) };
+        let tally = Tally { compacted: 0, lost: 0, ..self.survey.tally(offsets) };
         self.pending.expired_excluded += self.count_excluded(tally);
+        self.count_lost(offsets.len() - tally.total());
         for range in offsets.ranges() {
             self.survey.forget(range.clone());
             self.pending.expired.insert(range);
@@ -293,6 +292,7 @@ impl Queue {
     fn count_excluded(&mut self, tally: Tally) -> u64 {
         let tally = if self.context.stores_locks { tally } else { Tally::default() };
         self.pending.excluded = self.pending.excluded + tally;
+        self.count_lost(tally.lost);
         tally.total()
     }
 

@@ -1,70 +1,99 @@
-//! Tells one worker of the messages that were deleted or lost before they were finished.
+//! Reports the messages that were deleted or lost before a worker finished them.
 //!
-//! A report is committed once its worker shows that it is alive, so a crash or a new leader can only
-//! repeat it.
+//! A report is delivered like a message: it is locked for one worker, and is delivered again unless
+//! that worker acknowledges it. Its receipt carries the queue's total of lost messages, so any leader
+//! accepts it, however late.
 
-use highwater_wire::internal::QueueChange;
+use std::time::Duration;
 
-use super::messages::{Disconnect, Worker};
+use super::messages::{Action, Outcome, Receipt, Worker};
 use super::queue::Queue;
+use super::stamp::Stamp;
 
-/// Lost messages that a worker must be told of.
+/// A report of lost messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Loss {
     pub count: u64,
     /// The first unfinished offset.
     pub next_offset: u64,
+    pub receipt: Receipt,
+}
+
+/// A worker's claim to the current report. Only its leader knows it.
+#[derive(Debug)]
+pub(super) struct ReportLock {
+    pub(super) worker: Worker,
+    pub(super) expires_at: Duration,
 }
 
 impl Queue {
-    fn unreported(&self) -> u64 {
-        let sent = self.report.as_ref().map_or(0, |(_, count)| *count);
-        let reported = sent + self.pending.reported + self.writing.reported;
-        debug_assert!(self.is_moving() || reported <= self.state.unreported);
-        self.state.unreported.saturating_sub(reported)
-    }
-
-    /// Whether [`Self::report_loss`] has one. Kafka's protocol cannot tell a share group's members.
-    pub(in crate::queues) fn has_loss(&self) -> bool {
-        self.unreported() > 0 && self.is_delivering() && self.definition.share_group.is_none()
-    }
-
-    pub(in crate::queues) fn report_loss(&mut self, worker: &Worker) -> Option<Loss> {
-        let count = self.has_loss().then(|| self.unreported())?;
-        if worker.has_stream() {
-            let sent = self.report.take().map_or(0, |(_, count)| count);
-            self.report = Some((worker.clone(), sent + count));
-        } else {
-            // Requests have no common identity, so no later one could confirm it.
-            self.pending.reported += count;
+    /// Adds lost messages to the next entry.
+    pub(super) fn count_lost(&mut self, count: u64) {
+        if self.context.reports_losses {
+            self.pending.lost += count;
         }
-        Some(Loss { count, next_offset: self.state.first_unfinished() })
     }
 
-    /// Returns [`QueueChange::reported`] for the change that is being written.
-    pub(super) fn reported_with(&self, change: &QueueChange) -> Option<u64> {
-        let has_losses = !change.expired.is_empty() || change.compacted > 0;
-        if self.writing.reported == 0 && !(has_losses && self.context.reports_losses) {
+    fn reported(&self) -> u64 {
+        self.state.reported.max(self.writing.reported).max(self.pending.reported)
+    }
+
+    /// Counts the lost messages whose report is not acknowledged, including uncommitted ones.
+    pub(in crate::queues) fn unreported(&self) -> u64 {
+        (self.state.lost + self.writing.lost + self.pending.lost).saturating_sub(self.reported())
+    }
+
+    /// Gives a copy of a queue its original's [`Self::unreported`].
+    pub(in crate::queues) fn set_unreported(&mut self, count: u64) {
+        let unreported = self.unreported();
+        if count < unreported {
+            self.pending.reported = self.reported() + unreported - count;
+        } else {
+            self.pending.lost += count - unreported;
+        }
+    }
+
+    /// Returns whether [`Self::report_loss`] has a report.
+    pub(in crate::queues) fn has_loss(&self) -> bool {
+        self.state.lost > self.reported() && self.report.is_none() && self.is_delivering()
+    }
+
+    /// Locks a report of the committed losses for `worker`.
+    pub(in crate::queues) fn report_loss(&mut self, worker: &Worker) -> Option<Loss> {
+        if !self.has_loss() {
             return None;
         }
-        // Unless the queue holds compaction back, its gaps are routine, and may predate the queue.
-        let is_routine = self.context.is_compacted && !self.has_always_held();
-        Some(self.writing.reported + if is_routine { change.compacted } else { 0 })
+        let expires_at = self.now() + self.definition.settings.lock;
+        self.report = Some(ReportLock { worker: worker.clone(), expires_at });
+        Some(Loss {
+            count: self.state.lost - self.reported(),
+            next_offset: self.state.first_unfinished(),
+            receipt: self.report_receipt(self.state.lost),
+        })
     }
 
-    /// Commits the report that `worker` got, if any.
-    pub(super) fn confirm_report(&mut self, worker: &Worker) {
-        self.pending.reported += self.take_report(worker);
+    fn report_receipt(&self, lost: u64) -> Receipt {
+        // No message has this scope, and a seek does not change it.
+        let scope = [self.context.takeover.raft_group, self.id, u64::MAX];
+        Receipt { offset: lost, delivery_id: Stamp(1).delivery_id(scope, lost), generation: 0 }
     }
 
-    pub(super) fn end_report(&mut self, worker: &Worker, how: Disconnect) {
-        match how {
-            Disconnect::Clean => self.confirm_report(worker),
-            _ => _ = self.take_report(worker),
+    pub(super) fn is_report(&self, receipt: Receipt) -> bool {
+        receipt.offset <= self.state.lost && receipt == self.report_receipt(receipt.offset)
+    }
+
+    /// Applies an action to the report of the first `lost` losses.
+    pub(super) fn settle_report(&mut self, action: &Action, lost: u64) -> Outcome {
+        if lost <= self.reported() {
+            return Outcome::Done;
         }
-    }
-
-    fn take_report(&mut self, worker: &Worker) -> u64 {
-        self.report.take_if(|(told, _)| told.is(worker)).map_or(0, |(_, count)| count)
+        let expires_at = self.now() + self.definition.settings.lock;
+        match (action, &mut self.report) {
+            (Action::Extend, Some(lock)) => lock.expires_at = expires_at,
+            (Action::Extend, None) => return Outcome::Stale,
+            (Action::Acknowledge, _) => (self.pending.reported, self.report) = (lost, None),
+            _ => self.report = None,
+        }
+        Outcome::Done
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use highwater_wire::internal::{FailedMessage, FailedMessageState, RedrivenLetters};
 
 use super::changes::Changes;
-use super::messages::{Action, Selection, Settlement, WorkerKind};
+use super::messages::{Action, Receipt, Selection, Settlement, WorkerKind};
 use super::queue::Queue;
 use crate::error::BrokerError;
 
@@ -155,14 +155,16 @@ impl Queue {
             return Vec::new();
         }
         let receipts = settlements.iter().flat_map(|settlement| {
-            settlement.receipts.iter().map(|receipt| (&settlement.action, receipt.offset))
+            settlement.receipts.iter().map(|receipt| (&settlement.action, *receipt))
         });
-        let late = receipts.enumerate().filter(|&(_, (action, offset))| {
-            matches!(action, Action::Acknowledge)
-                && !self.locks.contains_key(&offset)
-                && (self.is_finishing(offset) || self.letters_in_flight().contains(&offset))
-        });
-        late.map(|(index, (_, offset))| (index, offset)).collect()
+        let late =
+            receipts.enumerate().filter(|&(_, (action, receipt @ Receipt { offset, .. }))| {
+                matches!(action, Action::Acknowledge)
+                    && !self.locks.contains_key(&offset)
+                    && (self.is_finishing(offset) || self.letters_in_flight().contains(&offset))
+                    && !self.is_report(receipt)
+            });
+        late.map(|(index, (_, receipt))| (index, receipt.offset)).collect()
     }
 
     /// Returns whether the message at `offset` precedes the queue's start.

@@ -16,6 +16,7 @@ use highwater_wire::internal::{
 use super::changes::Changes;
 use super::dead_letters::DeadLetters;
 use super::keys::Keys;
+use super::losses::ReportLock;
 use super::messages::Worker;
 use super::reservation::Reservation;
 use super::stamp::{Scope, Stamp};
@@ -119,8 +120,7 @@ pub(in crate::queues) struct Queue {
     pub(super) next_orphan: Option<Duration>,
     /// The worker whose stream broke last, and when.
     pub(super) last_break: Option<(Worker, Duration)>,
-    /// The worker that has been told of this many lost messages, and has not confirmed that.
-    pub(super) report: Option<(Worker, u64)>,
+    pub(super) report: Option<ReportLock>,
     pub(super) grace: Grace,
     pub(super) keys: Keys,
     /// With order by key: the messages whose keys are not known yet.

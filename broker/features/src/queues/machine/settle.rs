@@ -41,7 +41,6 @@ impl Queue {
         let receipts = settlements.iter().flat_map(|settlement| {
             settlement.receipts.iter().map(|receipt| (&settlement.action, *receipt))
         });
-        self.confirm_report(worker);
         let held = self.locks.len();
         let outcomes = receipts.map(|(action, it)| self.settle_one(worker, action, it)).collect();
         if self.stores_locks_of(worker) && self.locks.len() < held {
@@ -52,6 +51,9 @@ impl Queue {
 
     fn settle_one(&mut self, worker: &Worker, action: &Action, receipt: Receipt) -> Outcome {
         let Receipt { offset, delivery_id, generation } = receipt;
+        if self.is_report(receipt) {
+            return self.settle_report(action, offset);
+        }
         let is_current = generation == self.state.generation && !self.is_moving();
         let Some(stamp) = Stamp::of(delivery_id, self.scope(), offset).filter(|_| is_current)
         else {

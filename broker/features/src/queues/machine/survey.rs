@@ -22,6 +22,17 @@ pub(in crate::queues) enum Exclusion {
     Gap,
     /// Compaction has removed it. It may have been a message, so it counts as expired.
     Compacted,
+    /// A salvage has given it up. It counts as expired, and a worker is told.
+    Lost,
+}
+
+/// What a read knows about the offsets in which it found no event.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::queues) struct Missing {
+    /// Whether they are a salvaged gap.
+    pub(in crate::queues) is_lost: bool,
+    /// The offset below which compaction may have removed events.
+    pub(in crate::queues) compacted_end: u64,
 }
 
 /// The number of offsets with each [`Exclusion`].
@@ -30,11 +41,17 @@ pub(super) struct Tally {
     pub(super) filtered: u64,
     pub(super) gaps: u64,
     pub(super) compacted: u64,
+    pub(super) lost: u64,
 }
 
 impl Tally {
     pub(super) fn total(self) -> u64 {
-        self.filtered + self.gaps + self.compacted
+        self.filtered + self.gaps + self.removed()
+    }
+
+    /// Counts the offsets that may have been messages.
+    pub(super) fn removed(self) -> u64 {
+        self.compacted + self.lost
     }
 
     fn combine(self, other: Self, operation: fn(u64, u64) -> u64) -> Self {
@@ -42,6 +59,7 @@ impl Tally {
             filtered: operation(self.filtered, other.filtered),
             gaps: operation(self.gaps, other.gaps),
             compacted: operation(self.compacted, other.compacted),
+            lost: operation(self.lost, other.lost),
         }
     }
 
@@ -54,6 +72,7 @@ impl Tally {
             filtered: scale(self.filtered),
             gaps: scale(self.gaps),
             compacted: scale(self.compacted),
+            lost: scale(self.lost),
         }
     }
 }
@@ -74,12 +93,13 @@ impl Sub for Tally {
     }
 }
 
-/// A set of excluded offsets. Invariant: `gaps` and `compacted` are disjoint parts of `all`.
+/// A set of excluded offsets. Invariant: the other sets are disjoint parts of `all`.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Exclusions {
     all: OffsetSet,
     gaps: OffsetSet,
     compacted: OffsetSet,
+    lost: OffsetSet,
 }
 
 impl Exclusions {
@@ -91,11 +111,30 @@ impl Exclusions {
             Exclusion::Filtered => {}
             Exclusion::Gap => self.gaps.insert(offsets),
             Exclusion::Compacted => self.compacted.insert(offsets),
+            Exclusion::Lost => self.lost.insert(offsets),
         }
     }
 
+    /// Adds offsets without an event. Compaction spares the messages of a queue that has always held
+    /// them.
+    pub(in crate::queues) fn insert_missing(
+        &mut self,
+        offsets: Range<u64>,
+        missing: Missing,
+        has_always_held: bool,
+    ) {
+        if missing.is_lost {
+            return self.insert(offsets, Exclusion::Lost);
+        }
+        let compacted_end = if has_always_held { 0 } else { missing.compacted_end };
+        let boundary = compacted_end.clamp(offsets.start, offsets.end);
+        self.insert(offsets.start..boundary, Exclusion::Compacted);
+        self.insert(boundary..offsets.end, Exclusion::Gap);
+    }
+
     pub(in crate::queues) fn range_count(&self) -> usize {
-        self.all.range_count().max(self.gaps.range_count() + self.compacted.range_count())
+        let parts = [&self.gaps, &self.compacted, &self.lost].map(OffsetSet::range_count);
+        self.all.range_count().max(parts.iter().sum())
     }
 
     /// Counts the excluded among `offsets`.
@@ -103,14 +142,15 @@ impl Exclusions {
         self.tally(offsets).total()
     }
 
-    fn sets(&mut self) -> [&mut OffsetSet; 3] {
-        [&mut self.all, &mut self.gaps, &mut self.compacted]
+    fn sets(&mut self) -> [&mut OffsetSet; 4] {
+        [&mut self.all, &mut self.gaps, &mut self.compacted, &mut self.lost]
     }
 
-    fn tally(&self, offsets: Range<u64>) -> Tally {
+    pub(super) fn tally(&self, offsets: Range<u64>) -> Tally {
         let count = |set: &OffsetSet| set.within(offsets.clone()).map(|it| it.end - it.start).sum();
-        let [all, gaps, compacted]: [u64; 3] = [&self.all, &self.gaps, &self.compacted].map(count);
-        Tally { filtered: all - gaps - compacted, gaps, compacted }
+        let [all, gaps, compacted, lost]: [u64; 4] =
+            [&self.all, &self.gaps, &self.compacted, &self.lost].map(count);
+        Tally { filtered: all - gaps - compacted - lost, gaps, compacted, lost }
     }
 }
 
@@ -228,9 +268,10 @@ impl Survey {
     /// Panics if the survey violates an invariant.
     #[cfg(test)]
     pub(super) fn check_invariants(&self) {
-        let Exclusions { all, gaps, compacted } = &self.listed;
-        assert!(is_subset(gaps, all) && is_subset(compacted, all));
-        assert!(gaps.ranges().all(|range| compacted.within(range).next().is_none()));
+        let Exclusions { all, gaps, compacted, lost } = &self.listed;
+        let union: OffsetSet = [gaps, compacted, lost].iter().flat_map(|it| it.ranges()).collect();
+        assert!(is_subset(&union, all));
+        assert_eq!(union.len(), gaps.len() + compacted.len() + lost.len());
         assert!(all.end() <= self.listed_end);
         assert!(self.blocks.len() <= BLOCKS_MAX);
         let mut end = self.listed_end;

@@ -7,7 +7,7 @@ use highwater_wire::feature_level;
 
 use super::{
     Action, Availability, Definition, Definitions, Delivery, Exclusion, Exclusions, LogBounds,
-    Machine, Next, Outcome, Queue, Receipt, Settlement, SurveyRequest, Takeover, Worker,
+    Machine, Missing, Next, Outcome, Queue, Receipt, Settlement, SurveyRequest, Takeover, Worker,
 };
 use crate::cluster::{QueueId, QueueSettings};
 use crate::coordinator::Now;
@@ -19,6 +19,7 @@ pub(in crate::queues) enum Slot {
     Gap,
     /// A gap that compaction has left.
     Compacted,
+    Lost,
     Message {
         key: Option<Vec<u8>>,
     },
@@ -33,7 +34,10 @@ pub(in crate::queues) fn acquire(
     read: impl Fn(u64) -> Option<Slot>,
 ) -> (Vec<Delivery>, bool) {
     let (mut chosen, mut runs_alone) = (Vec::<u64>::new(), false);
-    let compacted_end = |offset| if read(offset) == Some(Slot::Compacted) { offset + 1 } else { 0 };
+    let missing = |offset| Missing {
+        is_lost: read(offset) == Some(Slot::Lost),
+        compacted_end: if read(offset) == Some(Slot::Compacted) { offset + 1 } else { 0 },
+    };
     let mut is_complete = false;
     'steps: while !is_complete {
         let from = chosen.last().map(|last| last + 1);
@@ -45,13 +49,13 @@ pub(in crate::queues) fn acquire(
             Next::Scan(offset) => {
                 let keys = match read(offset) {
                     Some(Slot::Message { key }) => Some((offset, key)),
-                    Some(Slot::Gap | Slot::Compacted) => None,
+                    Some(Slot::Gap | Slot::Compacted | Slot::Lost) => None,
                     None => break,
                 };
                 queue.scanned(
                     offset..offset + 1,
                     keys.iter().map(|(at, key)| (*at, key.as_deref())),
-                    compacted_end(offset),
+                    missing(offset),
                 );
                 continue;
             }
@@ -63,8 +67,8 @@ pub(in crate::queues) fn acquire(
                     chosen.push(offset);
                     (runs_alone, is_complete) = (is_alone, are_suspects);
                 }
-                Some(Slot::Gap | Slot::Compacted) => {
-                    queue.skip_gap(offset..offset + 1, compacted_end(offset))
+                Some(Slot::Gap | Slot::Compacted | Slot::Lost) => {
+                    queue.skip_gap(offset..offset + 1, missing(offset))
                 }
                 None => break 'steps,
             }

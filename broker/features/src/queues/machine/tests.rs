@@ -2,6 +2,7 @@
 
 mod disconnect;
 mod filters;
+mod losses;
 mod purge;
 mod stored_locks;
 mod suspects;
@@ -16,7 +17,7 @@ use super::{
     Action, Availability, Delivery, Disconnect, Exclusion, GRACE_PERIOD, Intent, LOCK_RELIANCE,
     Outcome, Receipt, RelayResult, RelayStep, Reopening, Selection, Worker,
 };
-use crate::cluster::{OnFailure, QueueOrder, QueueSettings};
+use crate::cluster::{OnFailure, QueueOrder, QueueRetention, QueueSettings};
 use crate::error::BrokerError;
 use crate::relay;
 use crate::replica::queue_limits::{
@@ -237,7 +238,8 @@ fn messages_that_wait_for_their_key_do_not_raise_the_limit_of_those_in_flight() 
 #[test]
 fn compacted_messages_count_as_expired_even_if_they_were_reopened() {
     for order in [QueueOrder::None, QueueOrder::Key] {
-        let mut partition = with_messages(3, |settings| settings.order = order);
+        let mut partition =
+            with_messages(3, |it| (it.order, it.retention) = (order, QueueRetention::Topic));
         let drain = |partition: &mut TestPartition| {
             partition.commit_all();
             for delivery in partition.take(1) {

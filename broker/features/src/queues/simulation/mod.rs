@@ -317,7 +317,7 @@ impl Feature for Simulation {
         self.context.letters = add_partition(settings);
         self.context.compaction =
             (random.random::<bool>() && focus.is_none()).then(Compaction::default);
-        self.context.definitions.feature_level = feature_level::OUTAGES;
+        self.context.definitions.feature_level = feature_level::SAFE_QUEUES;
         for (id, order) in [(KEYED, QueueOrder::Key), (UNORDERED, QueueOrder::None)] {
             let name = id.to_string();
             let retentions =
@@ -334,7 +334,11 @@ impl Feature for Simulation {
                 ..QueueSettings::defaults(&name)
             };
             if focus.is_some() {
-                (settings.lock, settings.retention) = (settings.lock_max, QueueRetention::Topic);
+                settings.lock = settings.lock_max;
+            }
+            // The simulated compaction waits for no queue.
+            if focus.is_some() || self.context.compaction.is_some() {
+                settings.retention = QueueRetention::Topic;
             }
             self.context.definitions.by_id.insert(
                 id,

@@ -21,7 +21,7 @@ use super::filters::{KINDS, accepts};
 use crate::cluster::{KeptRanges, QueueId};
 use crate::queues::machine::Receipt;
 use crate::replica::simulation::Cluster;
-use crate::replica::{EntryKind, OffsetSet, QueueStates};
+use crate::replica::{EntryKind, OffsetSet, QueueState, QueueStates};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Invariant {
@@ -47,6 +47,8 @@ pub(super) enum Invariant {
     /// A queue delivers no new event that its filter rejects, and passes over none that it accepts
     /// or that a change of the filter has kept.
     Q10,
+    /// A worker is told of every message that expires, and of no other loss.
+    Q11,
     /// Every replica has the state that the log implies, whatever checkpoints and snapshots it used.
     Replicas,
 }
@@ -237,6 +239,10 @@ impl Oracle {
             let after = floor(&self.states, id);
             let holds = after >= before || change.seek_offset.is_some();
             self.checks.require(Invariant::Q7, holds, format_args!("{id}: {before} to {after}"));
+            if let Some(QueueState { lost, expired, .. }) = self.states.by_id.get(id) {
+                let what = format_args!("{id} reports {lost} of {expired} expired messages");
+                self.checks.require(Invariant::Q11, lost == expired, what);
+            }
             self.follow_change(cluster, *id, change);
         }
     }

@@ -1,5 +1,6 @@
 //! Fails the pending schedules of deleted topics, which would otherwise count as pending for up to
-//! a year. The index has no topics, so finding them takes a paced sweep over all pending records.
+//! a year, and erases the events of their failed ones. Timers have no topics, so finding them takes
+//! a paced sweep over all pending and failed records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use highwater_wire::v1::ScheduleState;
 use super::Machine;
 use crate::cluster::SharedView;
 use crate::error::BrokerError;
-use crate::schedules::index::Timer;
+use crate::schedules::index::{Index, Timer};
 use crate::schedules::store::Entry;
 
 /// The error of a schedule that has lost its topic.
@@ -22,7 +23,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(50);
 /// Decides when to sweep.
 #[derive(Default)]
 pub(super) struct OrphanSweep {
-    /// The names of the topics that may have pending schedules, by ID.
+    /// The names of the topics that may have pending or failed schedules, by ID.
     topics: BTreeMap<String, String>,
     /// The metadata index at which all of them were known to exist.
     checked_at: Option<u64>,
@@ -69,17 +70,22 @@ impl Machine {
             return Ok(());
         };
         for _ in 0..SWEPT_MAX {
-            let Some(timer) = self.store.index.pending.iter_from(from).next() else {
-                return Ok(());
-            };
+            let Index { pending, failed, .. } = &self.store.index;
+            let next = [pending, failed].map(|timers| timers.iter_from(from).next());
+            let Some(timer) = next.into_iter().flatten().min() else { return Ok(()) };
             if !self.may_read() {
                 break;
             }
             from = Timer { offset: timer.offset + 1, ..timer };
-            let entry = self.store.read(timer)?;
+            let mut entry = self.store.read(timer)?;
             if self.is_orphan(&entry) && !self.publishing.contains(&timer) {
                 self.unroute(timer);
                 self.fail(entry, TOPIC_DELETED.to_owned());
+            } else if entry.schedule.state() == ScheduleState::Failed
+                && self.topic_of(&entry).is_none()
+                && entry.schedule.record.take().is_some()
+            {
+                self.put(entry);
             }
         }
         self.orphans.next = Some((from, now + SWEEP_INTERVAL));

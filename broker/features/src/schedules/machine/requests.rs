@@ -50,6 +50,10 @@ impl Machine {
             }
             Request::Declare(declare) => return self.declare(declare),
             Request::List(list) => return self.list(list),
+            Request::CountPending(_) => {
+                let pending = self.store.index.pending_by_topic.clone().into_iter().collect();
+                return Ok(Response { pending, ..Response::default() });
+            }
         };
         Ok(Response { schedules, ..Response::default() })
     }

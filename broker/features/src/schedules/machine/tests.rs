@@ -290,7 +290,7 @@ fn schedules_fail_if_their_topic_is_deleted_or_rejects_them_and_are_listed_for_a
     fixture.view = Arc::new(view);
     assert_eq!(fixture.publish_at(5_000), NOTHING);
     fixture.cancel("later", 7).unwrap();
-    let failed = ["keyless", "sent", "queued"].map(|id| (id.to_owned(), ScheduleState::Failed));
+    let failed = ["sent", "queued", "keyless"].map(|id| (id.to_owned(), ScheduleState::Failed));
     assert_eq!(fixture.listed(), failed);
     fixture.send_at(86_400_000);
     assert_eq!(fixture.listed(), failed);
@@ -378,5 +378,29 @@ fn schedules_of_a_deleted_topic_fail_long_before_they_are_due() {
         fixture.send_at(50);
         let figures = fixture.machine.figures();
         assert_eq!((figures.pending, figures.failed), (1, 300));
+    }
+}
+
+#[test]
+fn deleting_a_topic_erases_the_events_of_its_failed_schedules() {
+    for has_new_leader in [false, true] {
+        let mut fixture = Fixture::new();
+        fixture.create(vec![new("keyless", 900)]).unwrap();
+        fixture.view = Arc::new(view_with_topic(TOPIC, &TARGETS, &[("cleanup.policy", "compact")]));
+        fixture.send_at(900);
+        let has_event = |fixture: &mut Fixture| {
+            let read = fixture.call(Request::Read("keyless".to_owned())).unwrap();
+            assert_eq!(read[0].state(), ScheduleState::Failed);
+            read[0].record.is_some()
+        };
+        assert!(has_event(&mut fixture));
+        let mut view = view_with_topic("other", &[12], &[]);
+        view.metadata_index = 2;
+        fixture.view = Arc::new(view);
+        if has_new_leader {
+            fixture.fail_over(0);
+        }
+        fixture.send_at(1_000);
+        assert!(!has_event(&mut fixture));
     }
 }

@@ -1,4 +1,4 @@
-//! Counts schedules. Their index has no topics, so both reports page through the list.
+//! Counts schedules by paging through their list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;

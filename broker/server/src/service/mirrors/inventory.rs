@@ -25,6 +25,7 @@ use crate::cluster::{MirrorState, QueueSettings, QueueView, SharedView, TopicVie
 use crate::error::{BrokerError, check_feature_level};
 use crate::mirrors::source::InventoryPart;
 use crate::mirrors::target::concurrently;
+use crate::schedules::ScheduleError;
 use crate::service::CallError;
 use crate::service::share_queues::find_queue;
 
@@ -92,22 +93,24 @@ impl MirrorService {
         }))
     }
 
-    /// Counts only the next page of schedules, because a mirror asks in every round. After an error,
-    /// the mirror keeps its last counts, which a failover then reports.
+    /// After an error, the mirror keeps its last counts, which a failover then reports.
     async fn count_schedules(&self, principal: &Principal) -> Result<SourceInventory, BrokerError> {
+        let deadline = self.schedules.deadline(Some(NODE_WAIT_MAX));
+        let not_ready = |error: ScheduleError| BrokerError::NotReady { why: error.to_string() };
+        let may_see = |topic: &str| self.authorizer.may_see(principal, Resource::Topic(topic));
+        let mut inventory = SourceInventory::default();
+        if self.node.shared_view().feature_level >= feature_level::SCHEDULE_COUNTS {
+            let counts = self.schedules.count_pending(deadline).await.map_err(not_ready)?;
+            inventory.pending_schedules.extend(counts.into_iter().filter(|it| may_see(&it.0)));
+            return Ok(inventory);
+        }
+        // A mirror asks in every round, so only the next page is counted.
         let filter = v1::ScheduleServiceListRequest { limit: PAGE_MAX, ..Default::default() };
         let request = v1::ListSchedulesRequest { filter: Some(filter), ..Default::default() };
-        let is_counted = |schedule: &v1::Schedule| {
-            schedule.state() != ScheduleState::Failed
-                && self.authorizer.may_see(principal, Resource::Topic(&schedule.topic))
-        };
-        let deadline = self.schedules.deadline(Some(NODE_WAIT_MAX));
-        let page = self.schedules.list(request, is_counted, deadline).await;
-        let page = page.map_err(|error| BrokerError::NotReady { why: error.to_string() })?;
-        let mut inventory = SourceInventory {
-            has_more_schedules: !page.next_page_token.is_empty(),
-            ..SourceInventory::default()
-        };
+        let is_counted =
+            |it: &v1::Schedule| it.state() != ScheduleState::Failed && may_see(&it.topic);
+        let page = self.schedules.list(request, is_counted, deadline).await.map_err(not_ready)?;
+        inventory.has_more_schedules = !page.next_page_token.is_empty();
         for schedule in page.schedules.into_iter().filter_map(|it| it.schedule) {
             *inventory.pending_schedules.entry(schedule.topic).or_default() += 1;
         }
@@ -120,7 +123,7 @@ impl MirrorService {
             && !self.authorizer.has_queue_deny_rule(principal, Operation::DESCRIBE, &queue.name)
     }
 
-    /// Returns an entry for every partition of those `queues` that have a dead-letter topic.
+    /// Returns an entry for every partition of `queues` that responds, or that may have dead letters.
     async fn gather_letters(&self, queues: &[(Arc<QueueView>, usize)]) -> Vec<QueueLetters> {
         let view = self.node.shared_view();
         let mut calls = Vec::new();
@@ -135,16 +138,17 @@ impl MirrorService {
             reported.insert(key, letters);
         }
         let mut all = Vec::new();
-        for (queue, partitions) in queues.iter().filter(|(queue, _)| has_letters(queue)) {
+        for (queue, partitions) in queues {
             let (group, topic) = (group_of(queue).to_owned(), &queue.topic);
             for partition in (0..).take(*partitions) {
                 let letters = reported.remove(&(group.clone(), topic.clone(), partition));
-                all.push(letters.unwrap_or_else(|| QueueLetters {
+                let unknown = || QueueLetters {
                     group: group.clone(),
                     topic: topic.clone(),
                     partition,
                     ..QueueLetters::default()
-                }));
+                };
+                all.extend(letters.or_else(|| has_letters(queue).then(unknown)));
             }
         }
         all
@@ -165,9 +169,7 @@ impl MirrorService {
     /// Reports the letters of the queues' partitions that this node leads.
     pub(super) async fn read_letters_here(&self) -> Vec<QueueLetters> {
         let mut reads = Vec::new();
-        for (queue, partitions) in
-            self.readable_queues().into_iter().filter(|(it, _)| has_letters(it))
-        {
+        for (queue, partitions) in self.readable_queues() {
             for index in (0..).take(partitions) {
                 let Ok(partition) = self.queues.partition(&queue, index) else { continue };
                 let (group, topic) = (group_of(&queue).to_owned(), queue.topic.clone());
@@ -215,8 +217,12 @@ impl MirrorService {
     /// Sends a round's letters to the leaders of their queues' partitions.
     pub(super) async fn store_letters(
         &self,
-        letters: Vec<MirroredLetters>,
+        mut letters: Vec<MirroredLetters>,
     ) -> Result<(), CallError> {
+        if self.node.shared_view().feature_level < feature_level::SAFE_QUEUES {
+            letters.retain(|it| it.letter_group != 0);
+            letters.iter_mut().for_each(|it| it.unreported = 0);
+        }
         let routed = letters.into_iter().map(|it| (self.live_leader_or_self(it.raft_group), it));
         let mut calls = Vec::new();
         for (leader, letters) in group_by_node(routed) {
@@ -235,12 +241,17 @@ impl MirrorService {
         letters: Vec<MirroredLetters>,
     ) -> Result<(), BrokerError> {
         let (view, mut writes) = (self.node.shared_view(), Vec::new());
-        for MirroredLetters { group, raft_group, letter_group, closed } in letters {
+        for MirroredLetters { group, raft_group, letter_group, closed, unreported } in letters {
             let (topic, index, _) = view.topics.locate(raft_group).ok_or_else(topic_changed)?;
             let queue = mirrored_queue(&view, &group, topic)?;
             let partition = self.queues.partition(&queue, index)?;
-            writes
-                .push(async move { partition.follow_letters(letter_group, closed).await }.boxed());
+            let write = async move {
+                if letter_group != 0 {
+                    partition.follow_letters(letter_group, closed).await?;
+                }
+                partition.set_unreported(unreported).await
+            };
+            writes.push(write.boxed());
         }
         concurrently(writes).await.into_iter().collect()
     }

@@ -239,6 +239,8 @@ impl NamedStream {
         response.deliveries.extend(messages.into_iter().map(to_delivery));
         (response.settled, response.lost) = (settled, lost);
         response.resets.extend(resets.iter().map(|it| Position::new(it.partition, it.next_offset)));
+        let to_text = |receipt| receipts::encode(self.queue.id, &receipt);
+        response.reset_receipts.extend(resets.iter().filter_map(|it| it.receipt).map(to_text));
         Some((response, memory))
     }
 

@@ -83,7 +83,7 @@ impl QueueService {
         self.faults.check(FaultPoint::Read, &queue.topic)?;
         let (partitions, has_crash_suspects) = {
             let supply = self.queues.watch_ready(queue.id);
-            let Supply { ready, crash_suspects } = &*supply.borrow();
+            let Supply { ready, crash_suspects, .. } = &*supply.borrow();
             let mut partitions: Vec<u32> =
                 ready.range(first..).chain(ready.range(..first)).copied().collect();
             // A suspect must be offered to an idle worker before other messages make it busy.
@@ -120,6 +120,7 @@ impl QueueService {
                 partition,
                 count: loss.count,
                 next_offset: wire_offset(loss.next_offset),
+                receipt: Some(receipts::to_wire(partition, loss.receipt, level)),
             }));
             let (count, taken_before) = (acquired.messages.len(), delivery.messages.len());
             delivery

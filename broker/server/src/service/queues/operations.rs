@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::TryStreamExt;
+use highwater_wire::feature_level;
 use highwater_wire::internal::call_queue_request::Request;
 use highwater_wire::internal::count_messages::Selection as Counted;
 use highwater_wire::queue::RECEIPTS_MAX;
@@ -43,6 +44,13 @@ impl QueueService {
             self.forget_discards(&queue, request.partition).await?;
         }
         let floors = self.seek_unchecked(&queue, request.partition, position).await?;
+        if request.unreported > 0
+            && self.node.shared_view().feature_level >= feature_level::SAFE_QUEUES
+        {
+            let partitions = floors.iter().map(|floor| floor.partition).collect();
+            let request = Request::SetUnreported(request.unreported);
+            self.call_partitions(&queue, partitions, &request).try_collect::<Vec<_>>().await?;
+        }
         let change = match &floors[..] {
             [floor] => format!("moved partition {} to offset {}", floor.partition, floor.offset),
             floors => format!("moved {} partitions to {}", floors.len(), describe(position)),

@@ -142,6 +142,7 @@ impl QueueService {
             Request::Seek(position) => {
                 response.ack_floor = wire_offset(partition()?.seek(&position).await?);
             }
+            Request::SetUnreported(count) => partition()?.set_unreported(count).await?,
             Request::Retry(selection) => {
                 response.changed = partition()?.retry(parse_selection(&selection)?).await?;
             }

@@ -85,7 +85,7 @@ type Readiness = BTreeMap<QueueId, watch::Receiver<Supply>>;
 
 impl Source {
     fn is_ready(&self, ready: &Readiness) -> bool {
-        ready[&self.queue.id].borrow().ready.contains(&self.partition.number())
+        ready[&self.queue.id].borrow().with_messages.contains(&self.partition.number())
     }
 }
 

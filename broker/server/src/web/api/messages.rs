@@ -31,7 +31,7 @@ const DECODED_BYTES_MAX: usize = 8 << 20;
 pub(super) struct DeliveryView<'a> {
     messages: Vec<MessageView<'a>>,
     lock_ms: u64,
-    /// Events that were deleted or lost before a worker finished them. One response reports each.
+    /// Events that were deleted or lost before a worker finished them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     reset: Vec<QueueResetView>,
 }
@@ -44,6 +44,8 @@ struct QueueResetView {
     count: u64,
     /// The offset at which the queue continues.
     to: i64,
+    /// Acknowledge it like a message's, or the report is delivered again when its lock ends.
+    receipt: String,
 }
 
 #[derive(Serialize)]
@@ -174,9 +176,16 @@ pub(super) async fn receive(
             record: if embeds_json { view.with_json_value(&record.stored) } else { view },
         }
     });
-    let reset = resets.into_iter().map(|v1::QueueReset { partition, count, next_offset: to }| {
-        QueueResetView { partition, count, to }
-    });
+    let reset = resets.into_iter().filter_map(
+        |v1::QueueReset { partition, count, next_offset, receipt }| {
+            Some(QueueResetView {
+                partition,
+                count,
+                to: next_offset,
+                receipt: format_receipt(&receipt?),
+            })
+        },
+    );
     let view = DeliveryView { messages: messages.collect(), lock_ms, reset: reset.collect() };
     // As for a page of events, the records' reservation usually covers their text.
     let (budget, covered_bytes) = (&web.service.read_limits.json, 2 * memory.bytes_max());

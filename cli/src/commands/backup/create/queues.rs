@@ -124,8 +124,8 @@ pub(super) fn add(run: &mut Run, Snapshot { queues, share_groups }: Snapshot) {
     {
         let Some(copy) = run.topics.get(&topic).filter(|it| it.id == topic_id) else { continue };
         let save = |(progress, copy): (QueueProgress, _)| {
-            let QueueProgress { start_offset, end_offset, unfinished, .. } = progress;
-            within(SavedProgress { start_offset, end_offset, unfinished }, copy)
+            let QueueProgress { start_offset, end_offset, unfinished, unreported, .. } = progress;
+            within(SavedProgress { start_offset, end_offset, unfinished, unreported }, copy)
         };
         let partitions: Vec<_> = partitions.into_iter().zip(&copy.partitions).map(save).collect();
         let kept_filters = kept
@@ -169,14 +169,17 @@ fn needed_filter(
     })
 }
 
-/// Limits progress to the saved records. Retention may have passed a queue, and one that delivers
-/// uncommitted records may be past the end of the copy.
+/// Limits progress to the saved records. Unfinished messages before them are lost, and a queue that
+/// delivers uncommitted records may be past the end of the copy.
 pub(in crate::commands::backup) fn within(
     mut progress: SavedProgress,
     copy: &PartitionCopy,
 ) -> SavedProgress {
     let start_offset = progress.start_offset.max(copy.first_offset).min(copy.next_offset);
     let end_offset = progress.end_offset.clamp(start_offset, copy.next_offset);
+    let listed = progress.unfinished.partition_point(|offset| *offset < start_offset);
+    let unlisted = u64::try_from(start_offset - progress.end_offset).unwrap_or(0);
+    progress.unreported += listed as u64 + unlisted;
     progress.unfinished.retain(|offset| (start_offset..end_offset).contains(offset));
     SavedProgress { start_offset, end_offset, ..progress }
 }
@@ -187,17 +190,18 @@ mod tests {
 
     #[test]
     fn progress_is_limited_to_the_saved_records() {
-        let progress = |start_offset, end_offset, unfinished: &[i64]| SavedProgress {
+        let progress = |start_offset, end_offset, unfinished: &[i64], unreported| SavedProgress {
+            unreported,
             start_offset,
             end_offset,
             unfinished: unfinished.to_vec(),
         };
         let copy = PartitionCopy { first_offset: 10, next_offset: 20, ..PartitionCopy::default() };
         for (before, after) in [
-            (progress(12, 15, &[13]), progress(12, 15, &[13])),
-            (progress(0, 30, &[9, 10, 19, 20]), progress(10, 20, &[10, 19])),
-            (progress(0, 5, &[2]), progress(10, 10, &[])),
-            (progress(25, 30, &[26]), progress(20, 20, &[])),
+            (progress(12, 15, &[13], 3), progress(12, 15, &[13], 3)),
+            (progress(0, 30, &[9, 10, 19, 20], 0), progress(10, 20, &[10, 19], 1)),
+            (progress(0, 5, &[2], 1), progress(10, 10, &[], 7)),
+            (progress(25, 30, &[26], 0), progress(20, 20, &[], 0)),
         ] {
             assert_eq!(within(before, &copy), after);
         }

@@ -107,7 +107,8 @@ mod tests {
         let mut used = 0;
         for (end_offset, listed) in [(20_000, 10_000), (20_000, 10_000), (8_000, 4_000), (50, 25)] {
             let unfinished = (0..20_000).step_by(2).collect();
-            let mut progress = SavedProgress { start_offset: 0, end_offset: 20_000, unfinished };
+            let mut progress =
+                SavedProgress { start_offset: 0, end_offset: 20_000, unfinished, unreported: 0 };
             assert_eq!(fit(&mut progress, &mut used), end_offset < 20_000);
             assert_eq!((progress.end_offset, progress.unfinished.len()), (end_offset, listed));
         }

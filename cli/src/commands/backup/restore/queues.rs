@@ -225,7 +225,8 @@ impl Restorer<'_> {
         }
         // The seek also gives the queue the dead letters of its finished messages (ADR 67).
         for (number, progress) in partitions() {
-            let seek = admin.seek_queue(name, Some(number), Start::Offset(progress.end_offset));
+            let to = Start::Offset(progress.end_offset);
+            let seek = admin.restore_queue_position(name, Some(number), to, progress.unreported);
             session.with_timeout(context, seek).await?;
         }
         // The seek has removed these.

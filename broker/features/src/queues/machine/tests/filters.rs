@@ -42,6 +42,7 @@ impl TestPartition {
             let classify = |offset| match &self.log[usize::try_from(offset).unwrap()] {
                 Slot::Gap => Some(Exclusion::Gap),
                 Slot::Compacted => Some(Exclusion::Compacted),
+                Slot::Lost => Some(Exclusion::Lost),
                 Slot::Message { key } => {
                     let matches =
                         |it: &DeliveryFilter| it.matches(key.as_deref(), std::iter::empty());

@@ -322,7 +322,8 @@ mod tests {
 
     #[test]
     fn partition_without_a_leader_makes_the_count_partial() {
-        let progress = Some(v1::QueueProgress { end_offset: 8, unfinished: vec![1, 3, 7] });
+        let progress =
+            Some(v1::QueueProgress { end_offset: 8, unfinished: vec![1, 3, 7], unreported: 0 });
         let partitions =
             [v1::QueuePartition { progress, ..Default::default() }, Default::default()];
         let deleted = BTreeMap::from([(0, Some(0..7)), (1, Some(0..7))]);

@@ -712,14 +712,17 @@ type SubscribeResponse struct {
 	Settled []string `protobuf:"bytes,3,rep,name=settled,proto3" json:"settled,omitempty"`
 	// The receipts whose locks were lost, settled or not. Their events may be delivered again.
 	Lost []string `protobuf:"bytes,4,rep,name=lost,proto3" json:"lost,omitempty"`
-	// Where reading continues after events that are gone. One stream of a named subscription is told.
+	// Where reading continues after events that are gone.
 	Resets []*Position `protobuf:"bytes,5,rep,name=resets,proto3" json:"resets,omitempty"`
 	// Only in the first response: the settings that apply, without `start`. A node before version
 	// 0.6.0 omits it, and ignores `ack_deadline_ms` and the fields after it.
 	Open *Open `protobuf:"bytes,6,opt,name=open,proto3" json:"open,omitempty"`
 	// Only in the first response: whether this stream has created the subscription. If you expected
 	// it to exist, it was deleted, and delivery begins again at `start`.
-	Created       bool `protobuf:"varint,7,opt,name=created,proto3" json:"created,omitempty"`
+	Created bool `protobuf:"varint,7,opt,name=created,proto3" json:"created,omitempty"`
+	// For a named stream: one receipt for each of `resets`. Acknowledge it like an event's, or the
+	// reset is delivered again when its lock ends.
+	ResetReceipts []string `protobuf:"bytes,8,rep,name=reset_receipts,json=resetReceipts,proto3" json:"reset_receipts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -801,6 +804,13 @@ func (x *SubscribeResponse) GetCreated() bool {
 		return x.Created
 	}
 	return false
+}
+
+func (x *SubscribeResponse) GetResetReceipts() []string {
+	if x != nil {
+		return x.ResetReceipts
+	}
+	return nil
 }
 
 // One delivery of an event.
@@ -935,7 +945,7 @@ const file_highwater_pubsub_v1_pubsub_proto_rawDesc = "" +
 	"\areceipt\x18\x01 \x01(\tR\areceipt\x126\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x1c.highwater.pubsub.v1.OutcomeR\aoutcome\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x19\n" +
-	"\bdelay_ms\x18\x04 \x01(\rR\adelayMs\"\x98\x02\n" +
+	"\bdelay_ms\x18\x04 \x01(\rR\adelayMs\"\xbf\x02\n" +
 	"\x11SubscribeResponse\x12=\n" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x1d.highwater.pubsub.v1.DeliveryR\n" +
@@ -945,7 +955,8 @@ const file_highwater_pubsub_v1_pubsub_proto_rawDesc = "" +
 	"\x04lost\x18\x04 \x03(\tR\x04lost\x125\n" +
 	"\x06resets\x18\x05 \x03(\v2\x1d.highwater.pubsub.v1.PositionR\x06resets\x12-\n" +
 	"\x04open\x18\x06 \x01(\v2\x19.highwater.pubsub.v1.OpenR\x04open\x12\x18\n" +
-	"\acreated\x18\a \x01(\bR\acreated\"\xce\x01\n" +
+	"\acreated\x18\a \x01(\bR\acreated\x12%\n" +
+	"\x0ereset_receipts\x18\b \x03(\tR\rresetReceipts\"\xce\x01\n" +
 	"\bDelivery\x120\n" +
 	"\x05event\x18\x01 \x01(\v2\x1a.highwater.pubsub.v1.EventR\x05event\x129\n" +
 	"\bposition\x18\x02 \x01(\v2\x1d.highwater.pubsub.v1.PositionR\bposition\x12!\n" +

@@ -48,7 +48,7 @@ pub(crate) async fn run(session: &Session, subcommand: Schedule) -> Result<(), F
             let (record, format) = (found.record(), session.format());
             if record.is_none() && ScheduleState::LISTED.contains(&found.state()) {
                 notice(&format!(
-                    "hint: reading the event needs 'consume' on topic '{}'",
+                    "hint: reading the event needs 'consume' on topic '{}', and deleting that topic erases it",
                     found.topic()
                 ));
             }

@@ -129,6 +129,10 @@ fn a_single_node_keeps_the_events_around_a_flipped_bit_and_readers_are_told() {
     standby.run_ok("mirror create old --topics orders");
     standby.until_output("cluster health", "group 'audit' will pass over events");
 
+    // A report is not delayed by a filter that nothing else matches.
+    copy.run_ok(&["queue", "create", "keyed", "--topic", "orders", "--filter", "key=none"]);
+    assert_eq!(copy.cli(&["consume", "--queue", "keyed"]).status.code(), Some(1));
+
     copy.run_ok(&["queue", "create", "jobs", "--topic", "orders"]);
     let jobs = copy.cli(&["consume", "--queue", "jobs"]);
     assert_eq!((jobs.status.code(), &*stdout(&jobs)), (Some(1), "first\nsecond\nfourth\n"));
@@ -682,4 +686,47 @@ fn with_authorization_on_only_the_admin_socket_recovers_damaged_metadata() {
         assert!(stdout(&local(&["auth", "status", "-o", "json"])).contains(r#""state": "on""#));
         assert_eq!(nodes.run("topic list").status.code(), Some(4));
     }
+}
+
+/// Restarts nodes without their replicas of the metadata, and calls `check` while they are not ready.
+fn without_metadata(nodes: &Nodes, indexes: &[usize], check: impl FnOnce()) {
+    nodes.kill(indexes);
+    for index in indexes {
+        std::fs::remove_dir_all(nodes.data_dirs[*index].join("groups/0")).unwrap();
+    }
+    let starts = futures::future::join_all(indexes.iter().map(|it| nodes.cluster.start_node(*it)));
+    let (checking, checked) = tokio::sync::oneshot::channel::<()>();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            _ = nodes.runtime.block_on(futures::future::select(Box::pin(starts), checked))
+        });
+        check();
+        drop(checking);
+    });
+}
+
+#[test]
+fn recovery_fails_while_a_node_without_metadata_has_a_copy() {
+    let nodes = Nodes::start_with(3, |config| config.cluster.replace_damaged = false);
+    nodes.run_ok("topic create solo -p1 -r1");
+    nodes.move_to("solo", 3);
+    nodes.produce("produce solo", "kept\n");
+    without_metadata(&nodes, &[2], || {
+        nodes.until_output("cluster health", "this node has no usable replica");
+        let recovered = nodes.run("cluster recover --all");
+        assert_eq!(recovered.status.code(), Some(1), "{recovered:?}");
+        assert!(stdout(&recovered).contains("node 3 has a copy, but not"), "{recovered:?}");
+    });
+}
+
+#[test]
+fn health_names_the_recovery_if_most_nodes_have_lost_their_metadata() {
+    let nodes = Nodes::start(3);
+    nodes.run_ok("topic create orders -p1");
+    nodes.produce("produce orders", "kept\n");
+    without_metadata(&nodes, &[1, 2], || {
+        nodes.until_output("cluster health", "broker-cli cluster recover");
+        nodes.run_ok("cluster recover --all");
+        assert_eq!(nodes.run_ok("consume orders"), "kept\n");
+    });
 }

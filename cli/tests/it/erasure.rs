@@ -191,6 +191,36 @@ fn trim_does_not_wait_for_the_copy_of_a_compacted_partition() {
 }
 
 #[test]
+fn copy_of_a_compacted_partition_ends_although_trims_keep_rewriting_it() {
+    let nodes = Nodes::start_with(2, |config| {
+        // A trim is erased after two sweeps, in half the time that the whole file takes to copy.
+        config.topics.retention_check_ms = 500;
+        config.cluster_move_bytes_per_second = 2 << 20;
+    });
+    let settings = "-ccleanup.policy=compact,delete -cmax.compaction.lag.ms=1s";
+    nodes.run_ok(&format!("topic create people -p1 -r1 {settings}"));
+    nodes.move_to("people", 1);
+    let line = |key, value| format!("{{\"key\": \"{key}\", \"value\": \"{value}\"}}\n");
+    let events = String::from_iter((0..240).map(|key| line(key, format!("<{key}>{:50000}", ""))));
+    nodes.produce("produce people --input json", &events);
+    nodes.produce("produce people --input json", &line(239, "last".into()));
+    nodes.runtime.block_on(until("compaction", || async {
+        nodes.run_ok("consume people --offset 239 -f %o,") == "240,"
+    }));
+    nodes.run_ok("cluster move people -p0 --to 2");
+    let mut trimmed = 0;
+    while !nodes.is_on("people", 2) {
+        assert!(trimmed < 30, "the copy starts again after each trim");
+        let value = format!("<{trimmed}>  ");
+        trimmed += 1;
+        nodes.run_ok(&format!("topic trim people --to {trimmed}"));
+        let is_erased = || async { files_with(&nodes.data_dirs[0], &value).is_empty() };
+        nodes.runtime.block_on(until("the erasure", is_erased));
+    }
+    assert_eq!(nodes.run_ok("consume people -f %o,").matches(',').count(), 240 - trimmed);
+}
+
+#[test]
 fn tombstone_erases_the_values_of_its_key() {
     let nodes = Nodes::start_with(1, check_often);
     nodes.run_ok("topic create people -p1 -ccleanup.policy=compact -cmax.compaction.lag.ms=1s");

@@ -103,6 +103,21 @@ fn only_unacknowledged_reports_of_lost_jobs_survive_a_promotion() {
 }
 
 #[test]
+fn jobs_that_the_source_has_finished_and_deleted_are_not_lost_in_a_promotion() {
+    let (source, target) = start();
+    run(&target, "mirror create old --topics shop.*");
+    wait_until_caught_up(&target);
+    // The copy loses the jobs while the source has no queue to follow.
+    run(&target, "queue create work --topic shop.orders --on-failure keep");
+    run(&source, "topic trim shop.orders --to 2 --yes");
+    wait_for(&target, "queue describe work", |it| it["partitions"][0]["expired"] == 2);
+    run(&source, "queue create work --topic shop.orders --on-failure keep");
+    run(&target, "mirror promote old --timeout 1m");
+    assert_eq!(run(&target, "consume --queue work"), "c\n");
+    assert_eq!(json_of(&target, "queue describe work")["partitions"][0]["expired"], 0);
+}
+
+#[test]
 fn paused_cleanup_is_mirrored_and_resumes_with_its_source() {
     let (source, target) = start();
     run(&source, "topic alter shop.orders -c cleanup.paused=true");

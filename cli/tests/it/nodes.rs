@@ -51,6 +51,18 @@ impl Nodes {
         self.runtime.block_on(until(text, || async { stdout(&self.run(line)).contains(text) }));
     }
 
+    /// Whether a topic's first partition has its only replica on `node`.
+    pub(crate) fn is_on(&self, topic: &str, node: u64) -> bool {
+        let described = self.run_ok(&format!("topic describe {topic} -o json"));
+        let described: serde_json::Value = serde_json::from_str(&described).unwrap();
+        described["partitions"][0]["replicas"] == serde_json::json!([node])
+    }
+
+    pub(crate) fn move_to(&self, topic: &str, node: u64) {
+        self.run_ok(&format!("cluster move {topic} -p0 --to {node}"));
+        self.runtime.block_on(until("the move", || async { self.is_on(topic, node) }));
+    }
+
     pub(crate) fn kill(&self, indexes: &[usize]) {
         indexes.iter().for_each(|index| self.runtime.block_on(self.cluster.kill(*index)));
     }

@@ -624,6 +624,22 @@ def test_worker_is_told_once_of_deleted_jobs(broker, client, name):
     assert [it.next_offsets for it in reports] == [{0: 2}, {0: 3}]
 
 
+def test_report_of_lost_jobs_stays_pending_until_run_raises_it(broker, client, name):
+    client.declare_queue(name, name, lock=1)
+    client.publish(name, "deleted")
+    client.publish(name, "slow")
+    cli(broker.servers, "topic", "trim", name, "--to", "1", "--yes")
+    reports = []
+    other = hw.Worker(client, name, on_missed_events=lambda it: (reports.append(it), other.stop()))
+    other.otherwise(lambda job: None)
+    worker = hw.Worker(client, name)
+    # The other worker gets the report while this one is still draining.
+    worker.otherwise(lambda job: other.run())
+    with pytest.raises(hw.MissedEventsError):
+        worker.run()
+    assert len(reports) == 1
+
+
 def test_worker_that_cannot_start_logs_why(client, caplog):
     with pytest.raises(RuntimeError):
         asyncio.run(hw.AsyncWorker(client, "queue").run())

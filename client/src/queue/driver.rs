@@ -76,7 +76,7 @@ pub(super) struct Received {
 #[derive(Debug)]
 pub(super) enum Item {
     Message(Received),
-    /// A report of lost messages, which is acknowledged when the stream yields it.
+    /// A report of lost messages, with its lock.
     Missed(QueueError, LockId),
     Error(QueueError),
     End,

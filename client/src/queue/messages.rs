@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::driver::{Command, Item, Received};
 use super::error::QueueError;
-use super::locks::Action;
+use super::locks::{Action, LockId};
 use super::message::{DriverHandle, QueueMessage};
 use super::types::Queue;
 use crate::env::Env;
@@ -25,6 +25,9 @@ pub struct QueueMessages {
     items: mpsc::UnboundedReceiver<Item>,
     driver: Arc<DriverHandle>,
     has_ended: bool,
+    /// The report of a loss that was yielded last. A crash repeats it, until the application has
+    /// polled again or has closed the stream.
+    report: Option<LockId>,
 }
 
 impl QueueMessages {
@@ -34,7 +37,13 @@ impl QueueMessages {
         commands: mpsc::UnboundedSender<Command>,
         env: Env,
     ) -> Self {
-        Self { queue, items, driver: Arc::new(DriverHandle::new(commands, env)), has_ended: false }
+        Self {
+            queue,
+            items,
+            driver: Arc::new(DriverHandle::new(commands, env)),
+            has_ended: false,
+            report: None,
+        }
     }
 
     /// Returns the queue, as it was when the consumer started.
@@ -45,6 +54,12 @@ impl QueueMessages {
     /// Changes [`in_flight_max`](super::QueueConsumerBuilder::in_flight_max). 0 pauses the consumer.
     pub fn set_in_flight_max(&self, messages: usize) {
         self.driver.send(Command::SetInFlightMax(messages));
+    }
+
+    fn acknowledge_report(&mut self) {
+        if let Some(lock) = self.report.take() {
+            self.driver.send(Command::Settle(lock, Action::ACKNOWLEDGE, None));
+        }
     }
 
     /// Ends the stream, and releases the messages that it has not yielded.
@@ -61,7 +76,8 @@ impl QueueMessages {
 
     /// Releases every unsettled message without counting a failure, and waits for the confirmation
     /// of all settlements. Fails if one is still unconfirmed after the client's request timeout.
-    pub async fn close(self) -> Result<(), QueueError> {
+    pub async fn close(mut self) -> Result<(), QueueError> {
+        self.acknowledge_report();
         let (reply, closed) = oneshot::channel();
         self.driver.send(Command::Close(reply));
         // A driver that has already exited has reported every outcome.
@@ -73,6 +89,7 @@ impl Stream for QueueMessages {
     type Item = Result<QueueMessage, QueueError>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.acknowledge_report();
         if self.has_ended {
             return Poll::Ready(None);
         }
@@ -88,7 +105,7 @@ impl Stream for QueueMessages {
                 Some(Ok(message))
             }
             Item::Missed(error, lock) => {
-                self.driver.send(Command::Settle(lock, Action::ACKNOWLEDGE, None));
+                self.report = Some(lock);
                 Some(Err(error))
             }
             Item::Error(error) => Some(Err(error)),
@@ -102,6 +119,7 @@ impl Stream for QueueMessages {
 
 impl Drop for QueueMessages {
     fn drop(&mut self) {
+        self.acknowledge_report();
         self.stop();
     }
 }

@@ -1,11 +1,12 @@
 // A worker's flow control: how many jobs it takes, when they start, and how it shuts down.
 import { setImmediate as nextIteration, setTimeout as sleep } from "node:timers/promises";
-import { HighwaterError, type MissedEventsError, UnavailableError } from "./errors.ts";
+import { types } from "node:util";
+import { HighwaterError, invalid, type MissedEventsError, UnavailableError } from "./errors.ts";
 import { SettleAction } from "./generated/protocol.ts";
 import { toHealth, type WorkerHealth } from "./health.ts";
 import { Job } from "./job.ts";
 import { ACKNOWLEDGE, type Lock, Locks, type Outcome, RELEASE } from "./locks.ts";
-import type { QueueSession } from "./session.ts";
+import type { Loss, QueueSession } from "./session.ts";
 import { required } from "./wire.ts";
 
 /** The worker prefetches as many jobs as it has started and finished in this time. */
@@ -47,6 +48,7 @@ interface Waiting {
 export class Dispatcher {
   readonly #session: QueueSession;
   readonly #options: Options;
+  readonly #fatalLosses: Loss[] = [];
   readonly #locks: Locks;
   readonly #stopping = new AbortController();
   #waiting: Waiting[] = [];
@@ -88,6 +90,8 @@ export class Dispatcher {
     } catch (error) {
       this.#fail(error);
     }
+    await this.#until(() => this.#locks.size === 0);
+    if (!this.#hasEnded) this.#settleFatalLosses();
     await this.#until(() => this.#locks.size === 0);
     this.#end();
     if (this.#failure) throw this.#failure;
@@ -217,20 +221,36 @@ export class Dispatcher {
       lock,
       startBy,
     }));
-    if (loss) void this.#report(loss.error, this.#locks.add(loss.receipts, lockMs, lockedAt));
+    if (loss) void this.#report(loss, lockMs, lockedAt);
     if (mustDrain && received.length === 1) await this.#runAlone(required(received[0]));
     else this.#enqueue(received);
   }
 
-  async #report(missed: MissedEventsError, locks: Lock[]): Promise<void> {
+  async #report(loss: Loss, lockMs: number, lockedAt: number): Promise<void> {
+    const { onMissedEvents } = this.#options;
+    if (!onMissedEvents) {
+      this.#fatalLosses.push(loss);
+      return this.#fail(loss.error);
+    }
+    const locks = this.#locks.add(loss.receipts, lockMs, lockedAt);
     let outcome = ACKNOWLEDGE;
     try {
-      await (this.#options.onMissedEvents ?? ((error) => this.#fail(error)))(missed);
+      if (types.isGeneratorObject(await onMissedEvents(loss.error)))
+        throw invalid("onMissedEvents returned a generator, whose body does not run");
     } catch (error) {
       outcome = RELEASE;
       this.#fail(error);
     }
     for (const lock of locks) this.#locks.settle(lock, outcome);
+  }
+
+  /** Acknowledges the report that `run` is about to throw, and releases the others. */
+  #settleFatalLosses(): void {
+    for (const { error, receipts } of this.#fatalLosses) {
+      const outcome = error === this.#failure ? ACKNOWLEDGE : RELEASE;
+      for (const lock of this.#locks.add(receipts, this.#session.lockMs, performance.now()))
+        this.#locks.settle(lock, outcome);
+    }
   }
 
   #enqueue(received: Waiting[]): void {

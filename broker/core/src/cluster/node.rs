@@ -281,6 +281,12 @@ impl Node {
         let is_led = self.inner.readiness.is_led(leader, self.inner.deps.clock.monotonic());
         match leader {
             0 if is_led => check(true, "metadata", "electing a leader".into()),
+            0 if !self
+                .replica(METADATA_GROUP)
+                .is_some_and(|it| it.replica_view().is_in_service) =>
+            {
+                check(false, "metadata", "this node has no usable replica of it".into());
+            }
             0 => check(false, "metadata", "no leader; a majority of the nodes must be up".into()),
             leader if self.node_statuses().is_mute_to(leader) => {
                 check(

@@ -47,7 +47,7 @@ pub(super) struct LetterPlan<'a> {
 }
 
 impl LetterPlan<'_> {
-    /// Returns the letters and the unreported losses to store, and reports the waiting letters that
+    /// Returns the letters and the losses to store, and reports the waiting letters that
     /// cannot be stored.
     pub(super) fn follow(
         &self,
@@ -72,14 +72,8 @@ impl LetterPlan<'_> {
                 Default::default()
             });
             if let Some(raft_group) = self.raft_group_of(letters) {
-                let (group, unreported) = (letters.group.clone(), letters.unreported);
-                stored.push(MirroredLetters {
-                    group,
-                    raft_group,
-                    letter_group,
-                    closed,
-                    unreported,
-                });
+                let (group, losses) = (letters.group.clone(), letters.losses);
+                stored.push(MirroredLetters { group, raft_group, letter_group, closed, losses });
             }
         }
         for ((queue, topic), (Obstacle { why, is_blocking }, count)) in left {

@@ -181,7 +181,6 @@ impl<'a> Driver<'a> {
         Definitions {
             metadata_index: view.metadata_index,
             feature_level: view.feature_level,
-            is_mirrored,
             by_id,
         }
     }

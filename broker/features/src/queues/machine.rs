@@ -96,8 +96,6 @@ pub(super) struct Definition {
 pub(super) struct Definitions {
     pub(super) metadata_index: u64,
     pub(super) feature_level: u32,
-    /// Whether the topic is a mirror's read-only copy.
-    pub(super) is_mirrored: bool,
     pub(super) by_id: BTreeMap<QueueId, Definition>,
 }
 
@@ -156,8 +154,7 @@ struct Context {
     stores_locks: bool,
     /// Whether it has reached `feature_level::OUTAGES`.
     stores_outages: bool,
-    /// Whether workers are told of losses. A mirrored queue trails its source's deletions, so its
-    /// messages can expire although the source's workers have finished them.
+    /// Whether it has reached `feature_level::SAFE_QUEUES`.
     reports_losses: bool,
     /// How much of the shared limit on unfinished messages the other queues use.
     unacked_elsewhere: u64,
@@ -170,7 +167,7 @@ struct Context {
 impl Context {
     fn configure(&mut self, definitions: &Definitions) {
         let level = definitions.feature_level;
-        self.reports_losses = level >= feature_level::SAFE_QUEUES && !definitions.is_mirrored;
+        self.reports_losses = level >= feature_level::SAFE_QUEUES;
         self.stores_locks = level >= feature_level::STORED_LOCKS;
         self.stores_outages = level >= feature_level::OUTAGES;
     }

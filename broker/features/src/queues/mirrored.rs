@@ -1,6 +1,6 @@
 //! What a mirror reads from a source's queue, and changes in the queue of a read-only copy.
 
-use highwater_wire::internal::{QueueLetters, RedrivenLetters};
+use highwater_wire::internal::{QueueLetters, QueueLosses, RedrivenLetters};
 
 use super::dead_letters::target_in;
 use super::machine::Queue;
@@ -23,11 +23,16 @@ impl QueuePartition {
             RedrivenLetters { group, offsets: OffsetSet::from(0..end).encode(), closed_count: None }
         });
         let read = |queue: &mut Queue| {
-            (queue.committed_letters(), queue.outcomes().waiting_letters, queue.unreported())
+            (queue.committed_letters(), queue.outcomes().waiting_letters, queue.losses())
         };
-        let (committed, waiting, unreported) = self.call(read).await?;
-        let mut report =
-            QueueLetters { partition, is_known: true, waiting, unreported, ..Default::default() };
+        let (committed, waiting, losses) = self.call(read).await?;
+        let mut report = QueueLetters {
+            partition,
+            is_known: true,
+            waiting,
+            losses: Some(losses),
+            ..Default::default()
+        };
         let view = node.shared_view();
         if let Some(letters) = committed.or(unused)
             && let Some((topic, index, _)) = view.topics.locate(letters.group)
@@ -45,8 +50,14 @@ impl QueuePartition {
 
     /// Sets the number of lost messages that a worker must be told of.
     pub async fn set_unreported(&self, count: u64) -> Result<(), BrokerError> {
-        if self.call(|queue| queue.unreported()).await? != count {
-            self.commit(|queue| queue.set_unreported(count)).await?;
+        self.commit(|queue| queue.set_unreported(count)).await
+    }
+
+    /// Replaces the queue's own losses with its source's.
+    pub async fn follow_losses(&self, source: QueueLosses) -> Result<(), BrokerError> {
+        let own = self.call(|queue| queue.losses()).await?;
+        if own.unreported != source.unreported || own.expired > source.expired {
+            self.commit(|queue| queue.follow_losses(source)).await?;
         }
         Ok(())
     }

@@ -351,12 +351,6 @@ async fn start_throttled() -> Nodes {
     for partition in [0, 1].repeat(6) {
         nodes.clients(0).publish("orders", partition, &[&value]).await;
     }
-    // A replica that lacks only the last second's events counts as caught up, and is no longer
-    // throttled. A new leader requires all events from before its election.
-    for (partition, group) in (0..).zip(nodes.groups("orders")) {
-        let successor = (nodes.leader(group).await + 1) % 3;
-        nodes.transfer("orders", partition, successor).await;
-    }
     nodes
 }
 

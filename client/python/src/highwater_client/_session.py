@@ -91,6 +91,7 @@ class Session:
         self._stopping, self._closed = threading.Event(), threading.Event()
         self._has_started = self._is_stop_requested = False
         self._error: Exception | None = None
+        self._fatal_losses: list[Loss] = []
 
     def run(self) -> None:
         self._has_started = True
@@ -112,6 +113,7 @@ class Session:
                     lock.is_lost = True
         if self._held:
             logger.warning("abandoned %d jobs; their locks will expire", len(self._held))
+        self._settle_fatal_losses()
         if self._error:
             raise self._error
 
@@ -343,16 +345,31 @@ class Session:
             self._report(loss)
 
     def _report(self, loss: Loss) -> None:
+        if not self._on_missed_events:
+            self._fatal_losses.append(loss)
+            return self._fail(loss.error)
         with self._mutex:
             self._held.update(dict.fromkeys(loss.locks))
         outcome = _RELEASE
         try:
-            (self._on_missed_events or self._fail)(loss.error)
+            self._on_missed_events(loss.error)
             outcome = ACKNOWLEDGE
         finally:
             with self._mutex:
                 self._finished.update(dict.fromkeys(loss.locks, outcome))
                 self._has_outcomes.notify()
+
+    def _settle_fatal_losses(self) -> None:
+        """Acknowledges the report that `run` is about to raise, and releases the others."""
+        outcomes = {
+            lock: ACKNOWLEDGE if loss.error is self._error else _RELEASE
+            for loss in self._fatal_losses
+            for lock in loss.locks
+        }
+        if outcomes:
+            # The queue then repeats the report.
+            with suppress(HighwaterError):
+                self._requests.settle(outcomes, _FLUSH_TIMEOUT_S)
 
     def _settle(self) -> None:
         with self._mutex:

@@ -228,9 +228,12 @@ class _BaseWorker(ABC):
         # The job has timed out, or the exception cannot be converted to text.
         return Outcome(pb.SETTLE_ACTION_RETRY, type(error).__name__)
 
-    def _report(self, callback: Callable[[MissedEventsError], object], error: MissedEventsError) -> None:
+    def _report(
+        self, callback: Callable[[MissedEventsError], object], error: MissedEventsError
+    ) -> None:
         if inspect.isawaitable(result := callback(error)):
             self._wait_for(result)
+        _reject_generator(result)
 
     @abstractmethod
     def _wait_for(self, result: Awaitable[object]) -> None:

@@ -1573,8 +1573,18 @@ pub struct QueueLetters {
     /// The number of waiting letters, if it is known.
     #[prost(uint64, optional, tag = "8")]
     pub waiting: ::core::option::Option<u64>,
-    /// The number of lost messages whose report no worker has acknowledged.
-    #[prost(uint64, tag = "9")]
+    /// Absent before version 0.7.0.
+    #[prost(message, optional, tag = "9")]
+    pub losses: ::core::option::Option<QueueLosses>,
+}
+/// The messages of a queue's partition that were deleted or lost before they were finished.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueLosses {
+    /// Their number.
+    #[prost(uint64, tag = "1")]
+    pub expired: u64,
+    /// How many of them are in no report that a worker has acknowledged.
+    #[prost(uint64, tag = "2")]
     pub unreported: u64,
 }
 /// A request about one mirror. Each can be repeated.
@@ -1827,9 +1837,9 @@ pub struct MirroredLetters {
     /// The offsets at which no letter is waiting, encoded as in RedrivenLetters.
     #[prost(uint64, repeated, tag = "4")]
     pub closed: ::prost::alloc::vec::Vec<u64>,
-    /// The number of lost messages whose report no worker has acknowledged.
-    #[prost(uint64, tag = "5")]
-    pub unreported: u64,
+    /// The source's losses, if it reports them. Needs feature level 10.
+    #[prost(message, optional, tag = "5")]
+    pub losses: ::core::option::Option<QueueLosses>,
 }
 /// A WorkRequest with the state of the subscriber. Nodes before 0.6.0 read it as a WorkRequest.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5003,13 +5013,16 @@ pub struct QueueChange {
     /// How many of `expired` count as `gaps` or `filtered` instead.
     #[prost(uint64, tag = "17")]
     pub expired_excluded: u64,
-    /// How many more messages a worker must be told were lost. This field and the following one need
+    /// How many more messages a worker must be told were lost. This field and the following ones need
     /// feature level 10.
     #[prost(uint64, tag = "18")]
     pub lost: u64,
     /// Raises the state's `reported` to this value.
     #[prost(uint64, tag = "19")]
     pub reported: u64,
+    /// Lowers the state's `expired` to this value.
+    #[prost(uint64, optional, tag = "20")]
+    pub expired_max: ::core::option::Option<u64>,
 }
 /// Messages with equal locks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

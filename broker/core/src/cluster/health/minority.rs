@@ -34,10 +34,11 @@ impl Minority {
         });
         let have_stopped = join_all(checks).await;
         let stopped = have_stopped.iter().filter(|has_stopped| **has_stopped).count();
-        Self::decide(view.nodes.len(), have_stopped.len(), stopped)
+        let unusable = probes.without_metadata.len();
+        Self::decide(view.nodes.len(), have_stopped.len() + unusable, stopped + unusable)
     }
 
-    /// `stopped` counts those of the `silent` nodes that are known not to run.
+    /// `stopped` counts those of the `silent` nodes that are known not to take part.
     pub(crate) fn decide(members: usize, silent: usize, stopped: usize) -> Option<Self> {
         let is_majority = |nodes: usize| nodes > members / 2;
         if is_majority(members - silent) {

@@ -41,6 +41,8 @@ pub enum WrongDirectory {
 pub struct AddressProbes {
     /// The members that responded themselves.
     pub running: Vec<NodeId>,
+    /// Those of them that have no metadata, and so are part of no majority.
+    pub without_metadata: Vec<NodeId>,
     /// The members that have restarted without their data.
     pub wrong_directories: Vec<(NodeId, WrongDirectory)>,
 }
@@ -278,6 +280,7 @@ impl Node {
             let Some(member) = state.member.filter(|it| it.node_id == node.id) else { continue };
             if member.incarnation == node.incarnation {
                 probes.running.push(node.id);
+                probes.without_metadata.extend((state.metadata_index == 0).then_some(node.id));
             } else if state.cluster_id.is_empty() {
                 probes.wrong_directories.push((node.id, WrongDirectory::Empty));
             } else if state.cluster_id != metadata.cluster_id {

@@ -239,7 +239,14 @@ impl Facts {
             Some(conflict) => {
                 conflict.amend(&mut plan, copy.node_id, self.is_metadata, &self.found)
             }
-            None if survey.is_none() => plan.caveat = self.caveat(copy),
+            None if survey.is_none() => {
+                plan.caveat = self.caveat(copy);
+                if self.is_metadata && plan.caveat.is_some() {
+                    let losses = salvage::METADATA_LOSSES;
+                    plan.warnings
+                        .push(format!("may lose the latest changes to the metadata: {losses}"));
+                }
+            }
             None => {}
         }
         plan

@@ -65,6 +65,9 @@ const REMOVAL_POLLS_MAX: u32 = 50;
 const TRANSFER_HOLD: Duration = Duration::from_secs(30);
 /// A transfer that has run for longer might never end if each sweep could start it again.
 const INTERRUPTIBLE_TRANSFER_MAX: Duration = Duration::from_secs(90);
+/// The size of the files that an erasure writes during a transfer. The next trim then replaces only a
+/// small part of what the receiver has.
+const TRANSFERRED_FILE_BYTES: u64 = 1 << 20;
 /// The space that an entry takes in addition to its payload.
 const FRAME_HEADER_BYTES: u64 = 80;
 
@@ -209,6 +212,9 @@ impl Compactor<'_> {
         let Some(mut plan) = plan.filter(|it| it.last_offset() <= limit) else { return Ok(()) };
         // `now_ms` lags after a step of the clock, which must not shorten a tombstone's life.
         plan.tombstones_from_ms = config.cluster_clock.wall_ms();
+        if triggers.erases && replica.running_transfer(config.clock.monotonic()).is_some() {
+            plan.file_bytes = plan.file_bytes.min(TRANSFERRED_FILE_BYTES.max(plan.file_bytes / 64));
+        }
         let outcome = match config.disk.is_nearly_full() {
             true => config.disk.reserve.lend(|| self.run_pass(replica, &plan)),
             false => self.run_pass(replica, &plan),
@@ -429,6 +435,8 @@ pub(crate) struct CompactionPlan<'a> {
     now_ms: i64,
     /// The time from which the tombstones that this pass sees first are retained.
     tombstones_from_ms: i64,
+    /// The size of the files that it writes.
+    file_bytes: u64,
 }
 
 impl<'a> CompactionPlan<'a> {
@@ -481,6 +489,7 @@ impl<'a> CompactionPlan<'a> {
             view,
             now_ms,
             tombstones_from_ms: now_ms,
+            file_bytes: settings.segment_bytes,
         };
 
         if triggers.erases {
@@ -552,7 +561,7 @@ impl<'a> CompactionPlan<'a> {
     ) -> Result<(StagedCompaction, PassStats), PassError> {
         let settings = self.settings;
         // Create the writer first, so that installation detects any replacement from now on.
-        let mut writer = reader.compacted.writer(settings.segment_bytes);
+        let mut writer = reader.compacted.writer(self.file_bytes);
         let mut report = PassStats::default();
         // With compaction off, collect no keys of retained records. They stay after `cleaned_to`,
         // so a pass reads them if compaction is turned on again.
@@ -591,7 +600,7 @@ impl<'a> CompactionPlan<'a> {
         let mut from = self.view.local_start_offset;
         // Small files are copied, so that they merge.
         let mut large = reader.compacted.manifest().map(|it| it.segments).unwrap_or_default();
-        large.retain(|segment| segment.bytes >= settings.segment_bytes / 2);
+        large.retain(|segment| segment.bytes >= self.file_bytes / 2);
         let mut copier = Copier { reader, view: &self.view, large, throttle, report: &mut report };
         if let Some(install) = install_prefix {
             for (offset, log_start) in self.segment_ends(reader)? {

@@ -195,7 +195,11 @@ impl Core {
         let followers = self.raw.raft.prs().iter().filter(|(id, _)| **id != self.replica);
         let mut followers: Vec<_> = followers
             .map(|(id, progress)| {
-                let sample = self.commit_samples[0];
+                let mut sample = self.commit_samples[0];
+                // The sample may predate most of the log that a new learner has to copy.
+                if sample > 0 && self.raw.store().members.learners.contains(id) {
+                    sample = sample.max(self.raw.raft.pending_conf_index);
+                }
                 let caught_up = sample > 0 && progress.matched >= sample && self.has_compared(*id);
                 Follower {
                     replica: *id,

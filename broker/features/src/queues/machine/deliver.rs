@@ -236,10 +236,12 @@ impl Queue {
         }
     }
 
-    /// Returns whether later messages may become ready once the skipped offsets are committed.
+    /// Returns whether later messages, or a report, may become ready once the skipped offsets are
+    /// committed.
     pub(in crate::queues) fn awaits_gaps(&self) -> bool {
         let has_gaps = self.pending.has_gaps || self.writing.has_gaps;
         (has_gaps && self.frontier < self.visible_end())
+            || self.pending.lost + self.writing.lost > 0
             || self.first_passing().is_some_and(|it| !self.unclaimed(it..self.frontier).is_empty())
     }
 

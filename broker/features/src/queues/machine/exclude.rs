@@ -201,7 +201,8 @@ impl Queue {
     /// Does so at a limited rate, so that a queue without workers does not hold back retention.
     pub(super) fn pass_when_due(&mut self) {
         self.pass_admitted();
-        if self.next_pass_at().is_some_and(|at| at <= self.now() || self.survey.is_full()) {
+        let is_urgent = self.survey.is_full() || self.survey.has_lost();
+        if self.next_pass_at().is_some_and(|at| at <= self.now() || is_urgent) {
             self.admit_listed(0, u64::MAX);
             self.pass_at = self.now() + IDLE_PASS_INTERVAL;
         }

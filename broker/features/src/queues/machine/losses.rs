@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use highwater_wire::internal::QueueLosses;
+
 use super::messages::{Action, Outcome, Receipt, Worker};
 use super::queue::Queue;
 use super::stamp::Stamp;
@@ -39,7 +41,7 @@ impl Queue {
     }
 
     /// Counts the lost messages whose report is not acknowledged, including uncommitted ones.
-    pub(in crate::queues) fn unreported(&self) -> u64 {
+    pub(super) fn unreported(&self) -> u64 {
         (self.state.lost + self.writing.lost + self.pending.lost).saturating_sub(self.reported())
     }
 
@@ -53,14 +55,25 @@ impl Queue {
         }
     }
 
-    /// Returns whether [`Self::report_loss`] has a report.
+    pub(in crate::queues) fn losses(&self) -> QueueLosses {
+        QueueLosses { expired: self.state.expired, unreported: self.unreported() }
+    }
+
+    /// Corrects a mirrored queue. It trails its source's workers, so it also loses messages that they
+    /// have finished.
+    pub(in crate::queues) fn follow_losses(&mut self, source: QueueLosses) {
+        self.set_unreported(source.unreported);
+        self.pending.expired_max = Some(source.expired);
+    }
+
+    /// Returns whether [`Self::report_loss`] has a report, or will after the next commit.
     pub(in crate::queues) fn has_loss(&self) -> bool {
-        self.state.lost > self.reported() && self.report.is_none() && self.is_delivering()
+        self.unreported() > 0 && self.report.is_none() && self.is_delivering()
     }
 
     /// Locks a report of the committed losses for `worker`.
     pub(in crate::queues) fn report_loss(&mut self, worker: &Worker) -> Option<Loss> {
-        if !self.has_loss() {
+        if !self.has_loss() || self.state.lost <= self.reported() {
             return None;
         }
         let expires_at = self.now() + self.definition.settings.lock;

@@ -203,6 +203,10 @@ impl Survey {
         self.excluded().is_empty() && self.blocks.is_empty()
     }
 
+    pub(super) fn has_lost(&self) -> bool {
+        !self.listed.lost.is_empty()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.listed.range_count() >= LISTED_RANGES_MAX
     }

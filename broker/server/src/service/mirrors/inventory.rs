@@ -221,7 +221,7 @@ impl MirrorService {
     ) -> Result<(), CallError> {
         if self.node.shared_view().feature_level < feature_level::SAFE_QUEUES {
             letters.retain(|it| it.letter_group != 0);
-            letters.iter_mut().for_each(|it| it.unreported = 0);
+            letters.iter_mut().for_each(|it| it.losses = None);
         }
         let routed = letters.into_iter().map(|it| (self.live_leader_or_self(it.raft_group), it));
         let mut calls = Vec::new();
@@ -241,7 +241,7 @@ impl MirrorService {
         letters: Vec<MirroredLetters>,
     ) -> Result<(), BrokerError> {
         let (view, mut writes) = (self.node.shared_view(), Vec::new());
-        for MirroredLetters { group, raft_group, letter_group, closed, unreported } in letters {
+        for MirroredLetters { group, raft_group, letter_group, closed, losses } in letters {
             let (topic, index, _) = view.topics.locate(raft_group).ok_or_else(topic_changed)?;
             let queue = mirrored_queue(&view, &group, topic)?;
             let partition = self.queues.partition(&queue, index)?;
@@ -249,7 +249,10 @@ impl MirrorService {
                 if letter_group != 0 {
                     partition.follow_letters(letter_group, closed).await?;
                 }
-                partition.set_unreported(unreported).await
+                match losses {
+                    Some(losses) => partition.follow_losses(losses).await,
+                    None => Ok(()),
+                }
             };
             writes.push(write.boxed());
         }

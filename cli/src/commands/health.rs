@@ -57,6 +57,8 @@ struct HealthView {
     /// Null with `--wait`, which gates maintenance.
     attention: Option<Attention>,
     findings: Vec<HealthFindingView>,
+    #[serde(skip)]
+    has_unready_nodes: bool,
 }
 
 impl HealthView {
@@ -67,6 +69,7 @@ impl HealthView {
             problems: problems.into_iter().map(|problem| problem.text).collect(),
             leaderless_partitions: report.leaderless_partitions,
             under_replicated_partitions: report.under_replicated_partitions,
+            has_unready_nodes: report.findings.iter().any(|it| it.kind == "node_not_ready"),
             dead_nodes: report.dead_node_ids.clone(),
             in_progress,
             notices,
@@ -146,6 +149,8 @@ fn headline(health: &HealthView, attention: Option<&Attention>, has_failed_check
             0 if health.under_replicated_partitions == 0 && health.dead_nodes.is_empty() => {
                 "unhealthy: degraded".to_owned()
             }
+            // Leaders do not help the clients of a node that is not ready.
+            0 if health.has_unready_nodes => "unhealthy: degraded".to_owned(),
             0 => "unhealthy: degraded, but every partition has a leader".to_owned(),
             1 => "unhealthy: 1 partition is down".to_owned(),
             count => format!("unhealthy: {count} partitions are down"),

@@ -712,7 +712,7 @@ fn recovery_fails_while_a_node_without_metadata_has_a_copy() {
     nodes.move_to("solo", 3);
     nodes.produce("produce solo", "kept\n");
     without_metadata(&nodes, &[2], || {
-        nodes.until_output("cluster health", "this node has no usable replica");
+        nodes.until_output("cluster health", "It is running without the metadata");
         let recovered = nodes.run("cluster recover --all");
         assert_eq!(recovered.status.code(), Some(1), "{recovered:?}");
         assert!(stdout(&recovered).contains("node 3 has a copy, but not"), "{recovered:?}");
@@ -725,7 +725,7 @@ fn health_names_the_recovery_if_most_nodes_have_lost_their_metadata() {
     nodes.run_ok("topic create orders -p1");
     nodes.produce("produce orders", "kept\n");
     without_metadata(&nodes, &[1, 2], || {
-        nodes.until_output("cluster health", "broker-cli cluster recover");
+        nodes.until_output("cluster health", "broker-cli cluster recover --all");
         nodes.run_ok("cluster recover --all");
         assert_eq!(nodes.run_ok("consume orders"), "kept\n");
     });

@@ -100,6 +100,7 @@ fn only_unacknowledged_reports_of_lost_jobs_survive_a_promotion() {
     assert_eq!(run(&target, "consume --queue told"), "");
     let untold = target.cli(&words("consume --queue untold"));
     assert!(stderr(&untold).contains("has lost 2 of its unfinished events"), "{untold:?}");
+    assert_eq!(json_of(&target, "queue describe told")["partitions"][0]["expired"], 2);
 }
 
 #[test]

@@ -193,6 +193,9 @@ impl Survey {
             return survey;
         }
         survey.find_fragile_topics();
+        let is_unready =
+            |(_, it): &(NodeId, v1::HealthFinding)| it.kind == Kind::NodeNotReady.name();
+        survey.availability.has_unready_nodes = nodes.findings.iter().any(is_unready);
         let mut found = nodes.network_findings();
         let awaited =
             survey.viewpoint.state.metadata.nodes.values().filter(|it| it.awaits_directory);

@@ -54,10 +54,9 @@ impl QueuePartition {
     }
 
     /// Replaces the queue's own losses with its source's.
-    pub async fn follow_losses(&self, source: QueueLosses) -> Result<(), BrokerError> {
-        let own = self.call(|queue| queue.losses()).await?;
-        if own.unreported != source.unreported || own.expired > source.expired {
-            self.commit(|queue| queue.follow_losses(source)).await?;
+    pub async fn follow_losses(&self, source: Option<QueueLosses>) -> Result<(), BrokerError> {
+        if self.call(|queue| queue.follow_losses(source)).await? {
+            self.commit(|_| ()).await?;
         }
         Ok(())
     }

@@ -136,8 +136,17 @@ impl Printer<'_> {
             };
             let Some(chunk) = chunk else { return Ok(()) };
             let mut errors = Vec::new();
-            self.batch
-                .extend(chunk.into_iter().filter_map(|it| it.map_err(|e| errors.push(e)).ok()));
+            for item in chunk {
+                match item {
+                    Ok(message) => self.batch.push(message),
+                    // At once, because the stream acknowledges the report even if the output fails.
+                    Err(error @ QueueError::Missed { .. }) => {
+                        notice(&format!("warning: {error}"));
+                        super::note_missed_events();
+                    }
+                    Err(error) => errors.push(error),
+                }
+            }
             let mut text = Vec::new();
             for message in &self.batch {
                 let decoded = self.decoder.decode(message).await;
@@ -148,14 +157,10 @@ impl Printer<'_> {
             quiet_on_broken_pipe(stdout.flush().await)?;
             self.settle_batch();
             for error in errors {
-                match error {
-                    QueueError::Missed { .. } => {
-                        notice(&format!("warning: {error}"));
-                        super::note_missed_events();
-                    }
-                    _ if self.consume.follow && error.is_retriable() => notice(&error.to_string()),
-                    _ => return Err(error.into()),
+                if !(self.consume.follow && error.is_retriable()) {
+                    return Err(error.into());
                 }
+                notice(&error.to_string());
             }
         }
     }

@@ -367,7 +367,7 @@ class Session:
             for lock in loss.locks
         }
         if outcomes:
-            # The queue then repeats the report.
+            # If this fails, the queue repeats the report.
             with suppress(HighwaterError):
                 self._requests.settle(outcomes, _FLUSH_TIMEOUT_S)
 

@@ -1837,7 +1837,7 @@ pub struct MirroredLetters {
     /// The offsets at which no letter is waiting, encoded as in RedrivenLetters.
     #[prost(uint64, repeated, tag = "4")]
     pub closed: ::prost::alloc::vec::Vec<u64>,
-    /// The source's losses, if it reports them. Needs feature level 10.
+    /// The source's losses, if it reports them.
     #[prost(message, optional, tag = "5")]
     pub losses: ::core::option::Option<QueueLosses>,
 }
@@ -5020,9 +5020,9 @@ pub struct QueueChange {
     /// Raises the state's `reported` to this value.
     #[prost(uint64, tag = "19")]
     pub reported: u64,
-    /// Lowers the state's `expired` to this value.
+    /// Replaces the state's `expired`.
     #[prost(uint64, optional, tag = "20")]
-    pub expired_max: ::core::option::Option<u64>,
+    pub expired_total: ::core::option::Option<u64>,
 }
 /// Messages with equal locks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

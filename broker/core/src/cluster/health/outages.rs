@@ -16,6 +16,8 @@ pub struct Availability {
     pub partitions: usize,
     pub leaderless_partitions: usize,
     pub is_metadata_leaderless: bool,
+    /// Whether a running node serves no clients, because it is not ready.
+    pub has_unready_nodes: bool,
 }
 
 /// A dead node, and the partitions with a replica on it.
@@ -23,8 +25,8 @@ pub struct Availability {
 pub(super) struct Outage {
     pub(super) node: NodeImage,
     wrong_directory: Option<WrongDirectory>,
-    /// Whether it responds at its address, as one does that cannot load the metadata.
-    is_running: bool,
+    /// Whether it is running, but cannot load the metadata.
+    lacks_metadata: bool,
     partitions: usize,
     leaderless_partitions: usize,
     /// The topics of the leaderless partitions.
@@ -50,12 +52,10 @@ pub struct DeadNode {
 impl Outage {
     pub(super) fn new(node: NodeImage, probes: &AddressProbes) -> Self {
         let wrong = probes.wrong_directories.iter().find(|(id, _)| *id == node.id);
-        let (wrong_directory, is_running) =
-            (wrong.map(|it| it.1), probes.running.contains(&node.id));
         Self {
+            wrong_directory: wrong.map(|(_, it)| *it),
+            lacks_metadata: probes.without_metadata.contains(&node.id),
             node,
-            wrong_directory,
-            is_running,
             partitions: 0,
             leaderless_partitions: 0,
             topics: Vec::new(),
@@ -95,7 +95,14 @@ impl Outage {
     }
 
     fn impact(&self, cluster: Availability, name: impl Fn(&str) -> String) -> String {
-        let Availability { partitions, leaderless_partitions, is_metadata_leaderless } = cluster;
+        let Availability { partitions, leaderless_partitions, is_metadata_leaderless, .. } =
+            cluster;
+        if is_metadata_leaderless && cluster.has_unready_nodes && leaderless_partitions < partitions
+        {
+            return "A node that has restarted serves no clients until the metadata has a leader, \
+                    and topics and users cannot be changed."
+                .to_owned();
+        }
         let mut text = match (leaderless_partitions, partitions - leaderless_partitions) {
             (0, _) if self.partitions == 0 => "It holds no partitions".to_owned(),
             (0, _) => format!(
@@ -138,6 +145,12 @@ impl Outage {
             _ if awaits_directory && !cluster.is_metadata_leaderless => finding
                 .advise("Start it with an empty data directory and the cluster's seeds.")
                 .remedy([start_empty]),
+            None if self.lacks_metadata && cluster.is_metadata_leaderless => restart(finding)
+                .advise("It is running without the metadata; start all other nodes, and then run 'broker-cli cluster recover --all'.")
+                .remedy([Step::Run("cluster recover --all")]),
+            None if self.lacks_metadata => restart(finding).advise(
+                "It is running without the metadata; 'broker-cli cluster health' with it as --server shows why.",
+            ),
             wrong if cluster.is_metadata_leaderless => restart(finding)
                 .advise(format!(
                     "Restart it{}; if most nodes are lost for good, run 'broker-cli cluster recover --metadata'.",
@@ -162,9 +175,6 @@ impl Outage {
                      empty one and this cluster's seeds, and run 'broker-cli {add_node}'{then_recover}."
                 ))
                 .remedy([start_empty, Step::Run(&add_node)].into_iter().chain(recover)),
-            None if self.is_running => restart(finding).advise(
-                "It is running, but sends no messages; 'broker-cli cluster health' with it as --server shows why.",
-            ),
             None => restart(finding)
                 .advise(format!(
                     "Restart it, or check its load and network; if it is lost for good, add a node and run 'broker-cli {remove_node}'{then_recover}."

@@ -197,8 +197,16 @@ impl Facts {
         let (mut plan, end_offset) = (plan.clone(), copy.end_offset.unsigned_abs());
         let mut survey = history.salvage.clone();
         survey.iter_mut().for_each(|survey| survey.lacks_tail |= may_lack_tail);
-        match &survey {
-            Some(survey) if self.is_metadata => salvage::amend_metadata(&mut plan, survey),
+        match &mut survey {
+            Some(survey) if self.is_metadata => {
+                // The metadata loses only its end, which a shorter copy lacks too.
+                let copies = &self.found.replicas.copies;
+                let shorter =
+                    copies.iter().filter(|it| it.damage.is_empty() && rank(it) <= rank(copy));
+                let shorter = Vec::from_iter(shorter.map(|it| it.node_id));
+                survey.unread_node_ids.retain(|node| !shorter.contains(node));
+                salvage::amend_metadata(&mut plan, survey);
+            }
             Some(survey) => {
                 // An abandoned history does not have this copy's records.
                 let stored_to = if plan.warnings.is_empty() { *stored_to } else { 0 };

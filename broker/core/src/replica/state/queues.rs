@@ -279,7 +279,7 @@ impl QueueState {
         OffsetSet::decode(&change.unlocked).for_each(|range| self.locks.remove(range));
         self.locks.insert(&change.locked);
         self.compacted = self.compacted.saturating_add(change.compacted);
-        self.expired = self.expired.min(change.expired_max.unwrap_or(u64::MAX));
+        self.expired = change.expired_total.unwrap_or(self.expired);
         self.lost = self.lost.saturating_add(change.lost);
         self.reported = self.reported.max(change.reported).min(self.lost);
     }

@@ -32,7 +32,7 @@ pub(super) struct Changes {
     pub(super) skipped: Tally,
     pub(super) lost: u64,
     pub(super) reported: u64,
-    pub(super) expired_max: Option<u64>,
+    pub(super) expired_total: Option<u64>,
     /// The finished offsets that the survey has excluded, and how many of them are in `expired`.
     pub(super) excluded: Tally,
     pub(super) expired_excluded: u64,
@@ -92,7 +92,7 @@ impl Changes {
             filtered: unread.filtered,
             lost: self.lost,
             reported: self.reported,
-            expired_max: self.expired_max,
+            expired_total: self.expired_total,
             expired_excluded: self.expired_excluded,
             ..QueueChange::default()
         }

@@ -4,13 +4,14 @@
 //! that worker acknowledges it. Its receipt carries the queue's total of lost messages, so any leader
 //! accepts it, however late.
 
-use std::time::Duration;
-
 use highwater_wire::internal::QueueLosses;
 
 use super::messages::{Action, Outcome, Receipt, Worker};
-use super::queue::Queue;
+use super::queue::{Queue, ReportLock};
 use super::stamp::Stamp;
+
+/// Keeps the total of lost messages a valid offset in a receipt, whatever a copy is given.
+const COPIED_COUNT_MAX: u64 = 1 << 32;
 
 /// A report of lost messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,13 +20,6 @@ pub struct Loss {
     /// The first unfinished offset.
     pub next_offset: u64,
     pub receipt: Receipt,
-}
-
-/// A worker's claim to the current report. Only its leader knows it.
-#[derive(Debug)]
-pub(super) struct ReportLock {
-    pub(super) worker: Worker,
-    pub(super) expires_at: Duration,
 }
 
 impl Queue {
@@ -47,7 +41,7 @@ impl Queue {
 
     /// Gives a copy of a queue its original's [`Self::unreported`].
     pub(in crate::queues) fn set_unreported(&mut self, count: u64) {
-        let unreported = self.unreported();
+        let (count, unreported) = (count.min(COPIED_COUNT_MAX), self.unreported());
         if count < unreported {
             self.pending.reported = self.reported() + unreported - count;
         } else {
@@ -59,11 +53,20 @@ impl Queue {
         QueueLosses { expired: self.state.expired, unreported: self.unreported() }
     }
 
-    /// Corrects a mirrored queue. It trails its source's workers, so it also loses messages that they
-    /// have finished.
-    pub(in crate::queues) fn follow_losses(&mut self, source: QueueLosses) {
+    /// Gives a mirrored queue its source's losses, and returns whether they differed. It trails the
+    /// source's workers, so its own include messages that they have finished.
+    pub(in crate::queues) fn follow_losses(&mut self, source: Option<QueueLosses>) -> bool {
+        let own = self.losses();
+        let mut source = source.unwrap_or(QueueLosses { unreported: 0, ..own });
+        // The copy may have started later.
+        source.expired = source.expired.min(self.state.finished_since_start().max(own.expired));
+        source.unreported = source.unreported.min(COPIED_COUNT_MAX);
+        if source == own || !self.context.reports_losses {
+            return false;
+        }
         self.set_unreported(source.unreported);
-        self.pending.expired_max = Some(source.expired);
+        self.pending.expired_total = Some(source.expired);
+        true
     }
 
     /// Returns whether [`Self::report_loss`] has a report, or will after the next commit.

@@ -16,7 +16,6 @@ use highwater_wire::internal::{
 use super::changes::Changes;
 use super::dead_letters::DeadLetters;
 use super::keys::Keys;
-use super::losses::ReportLock;
 use super::messages::Worker;
 use super::reservation::Reservation;
 use super::stamp::{Scope, Stamp};
@@ -86,6 +85,13 @@ pub(super) struct Grace {
     pub(super) offsets: OffsetSet,
     /// In running time.
     pub(super) until: Duration,
+}
+
+/// A worker's claim to the current report of lost messages.
+#[derive(Debug)]
+pub(super) struct ReportLock {
+    pub(super) worker: Worker,
+    pub(super) expires_at: Duration,
 }
 
 /// A queue's state on the leader of one partition.

@@ -221,7 +221,6 @@ impl MirrorService {
     ) -> Result<(), CallError> {
         if self.node.shared_view().feature_level < feature_level::SAFE_QUEUES {
             letters.retain(|it| it.letter_group != 0);
-            letters.iter_mut().for_each(|it| it.losses = None);
         }
         let routed = letters.into_iter().map(|it| (self.live_leader_or_self(it.raft_group), it));
         let mut calls = Vec::new();
@@ -249,10 +248,7 @@ impl MirrorService {
                 if letter_group != 0 {
                     partition.follow_letters(letter_group, closed).await?;
                 }
-                match losses {
-                    Some(losses) => partition.follow_losses(losses).await,
-                    None => Ok(()),
-                }
+                partition.follow_losses(losses).await
             };
             writes.push(write.boxed());
         }

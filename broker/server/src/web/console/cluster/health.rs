@@ -30,7 +30,7 @@ pub(super) enum Verdict {
 
 impl Verdict {
     pub(super) fn of(health: &Health) -> Self {
-        let Availability { partitions, leaderless_partitions, is_metadata_leaderless } =
+        let Availability { partitions, leaderless_partitions, is_metadata_leaderless, .. } =
             health.availability;
         if health.is_healthy() {
             Self::Healthy

@@ -6,6 +6,8 @@ use crate::v1::{self, QueueMessageState, QueueOutcomes, QueuePartitionState};
 
 /// The most receipts in one request, and the most messages in one response.
 pub const RECEIPTS_MAX: usize = 10_000;
+/// The most lost messages that a copy of a partition takes over. Their total must fit into an offset.
+pub const UNREPORTED_MAX: u64 = 1 << 40;
 
 /// Returns how long a message that may crash its worker keeps other messages from that worker, both
 /// while it waits for the worker to become idle and while it runs. Any handler can hang.

@@ -193,8 +193,7 @@ impl Survey {
             return survey;
         }
         survey.find_fragile_topics();
-        let is_unready =
-            |(_, it): &(NodeId, v1::HealthFinding)| it.kind == Kind::NodeNotReady.name();
+        let is_unready = |(_, it): &(NodeId, v1::HealthFinding)| Kind::NodeNotReady.matches(it);
         survey.availability.has_unready_nodes = nodes.findings.iter().any(is_unready);
         let mut found = nodes.network_findings();
         let awaited =

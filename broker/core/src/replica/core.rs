@@ -483,9 +483,10 @@ impl Core {
             }
             self.advance(effects);
         })?;
-        if message.get_msg_type() != MessageType::MsgHeartbeatResponse {
-            // A heartbeat response may predate the group's sleep, so only other messages wake the
-            // group.
+        if message.get_msg_type() != MessageType::MsgHeartbeatResponse
+            || self.is_silent(message.from)
+        {
+            // The heartbeat response of an active follower may predate the group's sleep.
             self.wake(effects);
         }
         let appends = message.get_msg_type() == MessageType::MsgAppend;

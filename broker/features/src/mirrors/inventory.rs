@@ -81,7 +81,7 @@ impl LetterPlan<'_> {
                 Some(count) => {
                     format!("has {}", Count::new(count, false).of("waiting dead letter"))
                 }
-                None => "may have waiting dead letters".to_owned(),
+                None => "may have waiting dead letters or a loss report".to_owned(),
             };
             let predicate = format!("{letters} at the source, which the mirror cannot copy: {why}");
             let finding = Kind::DeadLetters.about_reader(QUEUE, queue, [topic], predicate);

@@ -97,8 +97,7 @@ impl Index {
     /// Makes the record at `offset` the current one of `id`, and returns its timer.
     pub(super) fn insert(&mut self, id: &[u8], offset: u64, record: &ScheduleRecord) -> Timer {
         let hash = hash(id);
-        let was_pending = self.find(hash).is_some_and(|timer| self.pending.contains(timer));
-        self.remove_hash(hash);
+        let was_pending = self.remove_hash(hash);
         let state = record.schedule.as_ref().map(|it| it.state());
         // A pending schedule is only ever replaced by a record of the same topic.
         if let Some(schedule) = &record.schedule {
@@ -145,13 +144,15 @@ impl Index {
         (found == hash).then_some(timer)
     }
 
-    fn remove_hash(&mut self, hash: u64) {
-        let Some(timer) = self.find(hash) else { return };
+    /// Returns whether the schedule was pending.
+    fn remove_hash(&mut self, hash: u64) -> bool {
+        let Some(timer) = self.find(hash) else { return false };
         self.by_id.remove((hash, timer));
         self.recurring.remove(&hash.cast_signed());
-        let sets = [&mut self.pending, &mut self.failed, &mut self.finished];
-        let was_present = sets.into_iter().any(|timers| timers.remove(timer));
+        let was_pending = self.pending.remove(timer);
+        let was_present = was_pending || self.failed.remove(timer) || self.finished.remove(timer);
         debug_assert!(was_present);
+        was_pending
     }
 
     /// Panics unless the sets agree with `by_id`.

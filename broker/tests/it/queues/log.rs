@@ -299,6 +299,11 @@ async fn a_million_waiting_events_are_counted_and_delivered_from_either_end() {
         position: to,
         unreported: 0,
     };
+    let excessive = v1::QueueServiceSeekRequest { unreported: u64::MAX, ..seek.clone() };
+    assert_eq!(
+        queue.grpc().seek(excessive).await.unwrap_err().code(),
+        tonic::Code::InvalidArgument
+    );
     queue.grpc().seek(seek).await.unwrap();
     finish_three_from(last_three).await;
     queue.until_counts(|counts| (counts.ready, counts.in_flight) == (0, 0)).await;

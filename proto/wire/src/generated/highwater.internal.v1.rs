@@ -4908,9 +4908,10 @@ pub struct ReadCompactedResponse {
     /// At least one byte.
     #[prost(bytes = "bytes", tag = "1")]
     pub data: ::prost::bytes::Bytes,
-    /// The first of the sender's files, which a trim replaces. Absent before version 0.7.0.
-    #[prost(uint64, optional, tag = "2")]
-    pub first_file: ::core::option::Option<u64>,
+    /// The sender's files, in order. A receiver must not keep one that an erasure has replaced. Empty
+    /// before version 0.7.0.
+    #[prost(uint64, repeated, tag = "2")]
+    pub files: ::prost::alloc::vec::Vec<u64>,
 }
 /// Batches that the sender has authorized.
 #[derive(Clone, PartialEq, ::prost::Message)]

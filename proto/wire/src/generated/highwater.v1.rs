@@ -4274,7 +4274,7 @@ pub struct QueueServiceSeekRequest {
     #[prost(message, optional, tag = "3")]
     pub position: ::core::option::Option<Position>,
     /// For a restore: unless it is 0, it becomes each moved partition's `QueueProgress.unreported`.
-    /// Below feature level 10, queues report no losses.
+    /// That needs feature level 10, and the maximum is 2^40.
     #[prost(uint64, tag = "4")]
     pub unreported: u64,
 }

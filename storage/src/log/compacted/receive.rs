@@ -62,6 +62,11 @@ impl CompactedReceiver {
         }
     }
 
+    /// Returns the sender's manifest.
+    pub fn manifest(&self) -> &CompactedManifest {
+        &self.remote
+    }
+
     /// Returns the range to fetch next, or `None` when the transfer is complete.
     pub fn wanted(&self) -> Option<FileRange> {
         let info = self.remote.segments.get(self.local.segments.len())?;

@@ -145,12 +145,12 @@ impl Outage {
             _ if awaits_directory && !cluster.is_metadata_leaderless => finding
                 .advise("Start it with an empty data directory and the cluster's seeds.")
                 .remedy([start_empty]),
-            None if self.lacks_metadata && cluster.is_metadata_leaderless => restart(finding)
+            None if self.lacks_metadata && cluster.is_metadata_leaderless => finding
                 .advise("It is running without the metadata; start all other nodes, and then run 'broker-cli cluster recover --all'.")
                 .remedy([Step::Run("cluster recover --all")]),
-            None if self.lacks_metadata => restart(finding).advise(
+            None if self.lacks_metadata => finding.advise(
                 "It is running without the metadata; 'broker-cli cluster health' with it as --server shows why.",
-            ),
+            ).remedy([Step::RepairDisk(id)]),
             wrong if cluster.is_metadata_leaderless => restart(finding)
                 .advise(format!(
                     "Restart it{}; if most nodes are lost for good, run 'broker-cli cluster recover --metadata'.",

@@ -72,7 +72,7 @@ impl Repairs<'_> {
     ) -> Result<StagedCompaction, String> {
         let unknown = || format!("the address of node {from_node} is unknown");
         let address = self.node.other_nodes().remove(&from_node).ok_or_else(unknown)?;
-        let first = receiver.wanted().map(|wanted| wanted.file);
+        let listed = Vec::from_iter(receiver.manifest().segments.iter().map(|it| it.file));
         let interrupted = transfers.interrupted.lock().remove(&group_id);
         if let Some((interrupted, _)) = interrupted {
             receiver = self.node.run_blocking(|| receiver.resume(interrupted)).await;
@@ -87,14 +87,14 @@ impl Repairs<'_> {
             let running = || transfers.running.load(Ordering::Relaxed);
             self.node.pace_transfer(group_id, from_node, request.bytes_max, running).await;
             let why = match self.node.inner.deps.calls.read_compacted(&address, request).await {
-                Ok(ReadCompactedResponse { data, first_file })
-                    if first_file.is_none() || first_file == first =>
+                Ok(ReadCompactedResponse { data, files })
+                    if files.is_empty() || files.starts_with(&listed) =>
                 {
                     let write = move || receiver.take(&data).map(|()| receiver);
                     receiver = self.node.run_blocking(write).await.map_err(|it| it.to_string())?;
                     continue;
                 }
-                Ok(_) => "the first file may have events that a trim has erased".to_owned(),
+                Ok(_) => "a file may have events that the sender has erased".to_owned(),
                 Err(error) => error.to_string(),
             };
             let until = self.node.inner.deps.clock.monotonic() + RESUME_WAIT;
@@ -118,13 +118,14 @@ impl Repairs<'_> {
         let replaced_error =
             || not_ready(format!("file {} of group {group} was replaced", request.file));
         let data = data.ok_or_else(replaced_error)?;
-        let now = self.node.inner.deps.clock.monotonic();
-        handle.record_transfer(now);
+        let (now, served) =
+            (self.node.inner.deps.clock.monotonic(), request.from + data.len() as u64);
         let segments =
             handle.shared.reader.compacted.manifest().map_or(Vec::new(), |it| it.segments);
-        let earlier = segments.iter().take_while(|it| it.file != request.file);
-        let earlier: u64 = earlier.map(|it| it.bytes).sum();
-        self.node.inner.moves.record_copy(group, earlier + request.from + data.len() as u64, now);
-        Ok(ReadCompactedResponse { data, first_file: segments.first().map(|it| it.file) })
+        let finished = segments.iter().find(|it| (it.file, it.bytes) == (request.file, served));
+        handle.shared.transfer.lock().record_request(now, finished.map(|it| it.end_offset));
+        let earlier = segments.iter().take_while(|it| it.file != request.file).map(|it| it.bytes);
+        self.node.inner.moves.record_copy(group, earlier.sum::<u64>() + served, now);
+        Ok(ReadCompactedResponse { data, files: segments.iter().map(|it| it.file).collect() })
     }
 }

@@ -153,6 +153,8 @@ impl Repairs<'_> {
 
     /// Requests a replacement for an unrepairable replica, and waits for it.
     async fn wait_until_replaced(self, group: GroupId, why: &str) {
+        let is_moving =
+            || self.node.metadata().topics.partition(group).is_some_and(|it| !it.target.is_empty());
         while self.node.inner.replicas.is_out_of_service(group) {
             let replaced = match group {
                 METADATA_GROUP => {
@@ -167,7 +169,10 @@ impl Repairs<'_> {
             };
             let next = match replaced {
                 Ok(()) => "a new replica will replace it".to_owned(),
-                Err(blocker) if self.node.has_confirmed_leader(group).await => blocker,
+                // Thousands of replicas may wait for their moves, and a confirmation wakes the group.
+                Err(blocker) if is_moving() || self.node.has_confirmed_leader(group).await => {
+                    blocker
+                }
                 Err(blocker) => {
                     format!("{blocker}; if no other replica can lead, {SALVAGE_REMEDY}")
                 }

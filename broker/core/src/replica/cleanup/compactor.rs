@@ -14,7 +14,7 @@
 //! A pass also stops before the first message that a queue holds (`queue_holds.rs`).
 //!
 //! No pass replaces files while another replica is fetching them, or a transfer that takes longer
-//! than the interval between passes would never end. Only an erasure may restart a transfer.
+//! than the interval between passes would never end. Only an erasure may interrupt a transfer.
 //!
 //! If the disk has no room for a whole copy, the pass installs its result one segment at a time.
 //!
@@ -61,11 +61,7 @@ const FREE_BYTES_FLOOR: u64 = 2 << 20;
 /// How often, and how many times, a pass checks whether the files that it replaced are gone.
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const REMOVAL_POLLS_MAX: u32 = 50;
-/// How long after its last request a transfer keeps the files. The receiver then needs the log.
-const TRANSFER_HOLD: Duration = Duration::from_secs(30);
-/// A transfer that has run for longer might never end if each sweep could start it again.
-const INTERRUPTIBLE_TRANSFER_MAX: Duration = Duration::from_secs(90);
-/// The size of the files that an erasure writes during a transfer. The next trim then replaces only a
+/// The size of the files that a pass writes during a transfer. The next pass then replaces only a
 /// small part of what the receiver has.
 const TRANSFERRED_FILE_BYTES: u64 = 1 << 20;
 /// The space that an entry takes in addition to its payload.
@@ -93,18 +89,6 @@ impl PartitionHandle {
     pub fn superseding_end_offset(&self) -> u64 {
         let compacted_to = self.shared.reader.compacted.end_offset();
         compacted_to.max(self.shared.superseding_end.load(Ordering::Acquire))
-    }
-
-    /// Records that another replica has fetched part of a compacted segment.
-    pub(crate) fn record_transfer(&self, now: Duration) {
-        let since = now.saturating_sub(self.running_transfer(now).unwrap_or_default());
-        *self.shared.transfer.lock() = Some(since..now);
-    }
-
-    /// Returns for how long other replicas have been fetching the compacted segments, if they still are.
-    fn running_transfer(&self, now: Duration) -> Option<Duration> {
-        let transfer = self.shared.transfer.lock().clone()?;
-        (now < transfer.end + TRANSFER_HOLD).then(|| now.saturating_sub(transfer.start))
     }
 
     pub(crate) fn set_compaction_triggers(&self, triggers: CompactionTriggers) {
@@ -212,7 +196,7 @@ impl Compactor<'_> {
         let Some(mut plan) = plan.filter(|it| it.last_offset() <= limit) else { return Ok(()) };
         // `now_ms` lags after a step of the clock, which must not shorten a tombstone's life.
         plan.tombstones_from_ms = config.cluster_clock.wall_ms();
-        if triggers.erases && replica.running_transfer(config.clock.monotonic()).is_some() {
+        if replica.shared.transfer.lock().is_running(config.clock.monotonic()) {
             plan.file_bytes = plan.file_bytes.min(TRANSFERRED_FILE_BYTES.max(plan.file_bytes / 64));
         }
         let outcome = match config.disk.is_nearly_full() {
@@ -226,15 +210,12 @@ impl Compactor<'_> {
     }
 
     fn yields_to_transfer(&self, replica: &PartitionHandle, triggers: CompactionTriggers) -> bool {
-        let Some(transfer) = replica.running_transfer(self.config.clock.monotonic()) else {
-            return false;
-        };
-        // Trims of a large compacted part are rare, but schedules are cancelled all the time.
+        let transfer = replica.shared.transfer.lock();
+        // A trim replaces only the first file, but cancelled schedules may be in all of them.
         let is_urgent = triggers.erases
-            || (triggers.gain_min == Some(GainMin::AnyRecord)
-                && transfer < INTERRUPTIBLE_TRANSFER_MAX)
+            || (triggers.gain_min == Some(GainMin::AnyRecord) && transfer.outpaces_passes())
             || self.config.disk.is_nearly_full();
-        !is_urgent
+        transfer.is_running(self.config.clock.monotonic()) && !is_urgent
     }
 
     /// Returns the offset at which a pass must stop, or `None` if that is unknown or its settings are
@@ -290,6 +271,7 @@ impl Compactor<'_> {
             report.removed_tombstones_end,
         );
         self.install(replica, plan, staged)?;
+        replica.shared.transfer.lock().record_pass(config.clock.monotonic());
         let erased_to = plan.view.local_start_offset.min(to);
         replica.shared.erased_to.fetch_max(erased_to, Ordering::Relaxed);
         tracing::debug!(group = replica.shared.group, cleaned_to, ?report, "compacted");

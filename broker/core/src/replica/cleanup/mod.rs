@@ -17,3 +17,4 @@ pub(super) mod reclaim;
 pub(super) mod retention;
 pub(super) mod retention_preview;
 pub(crate) mod tombstones;
+pub(super) mod transfer;

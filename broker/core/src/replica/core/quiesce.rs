@@ -15,7 +15,7 @@
 //! This resembles CockroachDB's quiescence and TiKV's hibernating regions. The driver keeps the
 //! time with a [`WakeTimer`] and calls [`Core::sleep_expired`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_wire::internal::{Quiesce, QuiesceKind};
 use raft::StateRole;
@@ -30,6 +30,8 @@ const FOLLOWER_RENEWALS_MAX: u64 = 3;
 /// Cap on the backoff exponent. The required idle time doubles whenever followers do not agree in
 /// time, because retries from thousands of groups would keep an overloaded machine overloaded.
 const FAILURES_MAX: u32 = 4;
+/// Election timeouts after which a voter that does not respond counts as absent.
+const SILENCE_TIMEOUTS: u64 = 3;
 
 /// Whether a replica sleeps.
 #[derive(Debug, Default)]
@@ -38,7 +40,7 @@ pub(super) enum SleepState {
     #[default]
     Awake,
     /// A leader that is waiting for followers to agree. `absent` followers got no request because
-    /// their nodes are unreachable.
+    /// their nodes are unreachable, or they are silent.
     AwaitingFollowers { waiting: BTreeSet<u64>, absent: BTreeSet<u64>, ticks_left: u64 },
     /// A sleeping leader.
     SleepingLeader { absent: BTreeSet<u64> },
@@ -63,6 +65,8 @@ pub(super) struct Quiescence {
     sleeps: u64,
     /// The number of the current sleep request, so that stale agreements are ignored.
     round: u64,
+    /// On a leader, the ticks for which each voter has not been active.
+    silent_ticks: BTreeMap<u64, u64>,
 }
 
 /// The tick at which the driver must next check a sleeping replica.
@@ -128,6 +132,7 @@ impl Core {
     pub(crate) fn sleep_expired(&mut self, live: &BTreeSet<u64>, effects: &mut Effects) {
         match self.quiescence.state {
             SleepState::SleepingLeader { .. } if self.may_sleep(live) => {
+                self.probe_silent(effects);
                 self.request_sleep(live, effects)
             }
             SleepState::SleepingLeader { .. } | SleepState::SleepingFollower => self.wake(effects),
@@ -152,6 +157,7 @@ impl Core {
             *failures = (*failures + 1).min(FAILURES_MAX);
             self.wake(effects);
         }
+        self.count_silence();
         let raft = &self.raw.raft;
         let fingerprint =
             (raft.state, raft.term, raft.leader_id, self.tail().last_index(), self.committed);
@@ -167,6 +173,38 @@ impl Core {
             self.request_sleep(live, effects);
         }
         !matches!(self.quiescence.state, SleepState::Awake)
+    }
+
+    fn count_silence(&mut self) {
+        let (raft, ticks) = (&self.raw.raft, &mut self.quiescence.silent_ticks);
+        let voters = &self.raw.store().members.voters;
+        let is_silent = |id: u64| {
+            raft.state == StateRole::Leader
+                && id != raft.id
+                && raft.prs().get(id).is_some_and(|it| !it.recent_active)
+        };
+        ticks.retain(|id, _| is_silent(*id));
+        voters
+            .iter()
+            .filter(|id| is_silent(**id))
+            .for_each(|id| *ticks.entry(*id).or_default() += 1);
+    }
+
+    /// Returns whether a voter has stopped responding, for example because it waits for a rebuild. If
+    /// it returns, its campaign or its response to a probe wakes the leader.
+    pub(super) fn is_silent(&self, id: u64) -> bool {
+        let ticks_max = SILENCE_TIMEOUTS * self.election_ticks as u64;
+        self.quiescence.silent_ticks.get(&id).is_some_and(|ticks| *ticks >= ticks_max)
+    }
+
+    /// Sends a heartbeat to the silent voters alone, so that the others keep sleeping.
+    fn probe_silent(&mut self, effects: &mut Effects) {
+        let silent = Vec::from_iter(self.other_replicas().filter(|id| self.is_silent(*id)));
+        if !silent.is_empty() {
+            self.raw.ping();
+            self.raw.raft.msgs.retain(|message| silent.contains(&message.to));
+            self.advance(effects);
+        }
     }
 
     /// Returns the idle ticks required before a sleep request. It varies by group, so that groups
@@ -201,9 +239,10 @@ impl Core {
             && 2 * live_voters > members.voters.len()
     }
 
-    /// Returns whether a replica's node is reachable. The local replica always is.
+    /// Returns whether a replica can be expected to respond. The local replica always can.
     fn is_reachable(&self, id: u64, live: &BTreeSet<u64>) -> bool {
-        id == self.replica || self.node_of(id).is_some_and(|node| live.contains(&node))
+        let is_on_live_node = self.node_of(id).is_some_and(|node| live.contains(&node));
+        id == self.replica || (is_on_live_node && !self.is_silent(id))
     }
 
     fn other_replicas(&self) -> impl Iterator<Item = u64> {
@@ -349,5 +388,33 @@ impl Core {
         {
             self.wake(effects);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_wire::v1::Acks;
+
+    use super::super::test_group::Group;
+    use super::*;
+
+    #[test]
+    fn group_sleeps_without_a_silent_voter_and_wakes_when_it_responds() {
+        let mut group = Group::with_size(3, 4);
+        group.cut.insert(3);
+        group.publish(1, Acks::QuorumFsync);
+        let sleeps = |group: &Group| (1..=2).all(|id| group.core(id).is_asleep());
+        let live = BTreeSet::from([1, 2, 3]);
+        let renew = |group: &mut Group| group.call(1, |core, it| core.sleep_expired(&live, it));
+        for _ in 0..100 {
+            (1..=2).for_each(|id| group.call(id, |core, effects| core.tick(&live, effects)));
+        }
+        assert!(sleeps(&group));
+        renew(&mut group);
+        assert!(sleeps(&group));
+        group.cut.clear();
+        renew(&mut group);
+        assert_eq!(group.core(3).log.last_index(), group.core(1).log.last_index());
+        group.run(|group| sleeps(group) && group.core(3).is_asleep());
     }
 }

@@ -12,6 +12,7 @@ use crate::locks::RankedLock;
 use crate::metrics::TopicTraffic;
 use crate::replica::cleanup::compaction_policy::CompactionTriggers;
 use crate::replica::cleanup::tombstones::RemovedTombstones;
+use crate::replica::cleanup::transfer::Transfer;
 use crate::replica::core::{Quarantine, ReplicaView, UnstableTransaction};
 use crate::replica::members::{Follower, Members};
 use crate::replica::options::PartitionSettings;
@@ -40,8 +41,7 @@ pub struct SharedState {
     pub(crate) compaction_triggers: RankedLock<Mutex<CompactionTriggers>>,
     /// The greatest offset up to which a stepwise compaction has read keys since the replica opened.
     pub(crate) superseding_end: AtomicU64,
-    /// The monotonic times of the first and the last request of the latest transfer of compacted segments.
-    pub(crate) transfer: Mutex<Option<std::ops::Range<std::time::Duration>>>,
+    pub(crate) transfer: Mutex<Transfer>,
     /// No file holds a record below this offset, as far as this run knows.
     pub(crate) erased_to: AtomicU64,
     /// The first offset from which the log yields its recent idempotency keys, as of the last

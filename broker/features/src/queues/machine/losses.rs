@@ -5,13 +5,11 @@
 //! accepts it, however late.
 
 use highwater_wire::internal::QueueLosses;
+use highwater_wire::queue::UNREPORTED_MAX;
 
 use super::messages::{Action, Outcome, Receipt, Worker};
 use super::queue::{Queue, ReportLock};
 use super::stamp::Stamp;
-
-/// Keeps the total of lost messages a valid offset in a receipt, whatever a copy is given.
-const COPIED_COUNT_MAX: u64 = 1 << 32;
 
 /// A report of lost messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +39,7 @@ impl Queue {
 
     /// Gives a copy of a queue its original's [`Self::unreported`].
     pub(in crate::queues) fn set_unreported(&mut self, count: u64) {
-        let (count, unreported) = (count.min(COPIED_COUNT_MAX), self.unreported());
+        let unreported = self.unreported();
         if count < unreported {
             self.pending.reported = self.reported() + unreported - count;
         } else {
@@ -60,7 +58,7 @@ impl Queue {
         let mut source = source.unwrap_or(QueueLosses { unreported: 0, ..own });
         // The copy may have started later.
         source.expired = source.expired.min(self.state.finished_since_start().max(own.expired));
-        source.unreported = source.unreported.min(COPIED_COUNT_MAX);
+        source.unreported = source.unreported.min(UNREPORTED_MAX);
         if source == own || !self.context.reports_losses {
             return false;
         }

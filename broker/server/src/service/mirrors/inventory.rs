@@ -38,10 +38,6 @@ fn group_of(queue: &QueueView) -> &str {
     queue.share_group().unwrap_or(&queue.name)
 }
 
-fn has_letters(queue: &QueueView) -> bool {
-    !queue.settings.dead_letter_topic.is_empty()
-}
-
 fn filters_of(queue: &QueueView) -> QueueFilters {
     QueueFilters {
         group: group_of(queue).to_owned(),
@@ -123,7 +119,7 @@ impl MirrorService {
             && !self.authorizer.has_queue_deny_rule(principal, Operation::DESCRIBE, &queue.name)
     }
 
-    /// Returns an entry for every partition of `queues` that responds, or that may have dead letters.
+    /// Returns an entry for every partition of `queues`, also for those that do not respond.
     async fn gather_letters(&self, queues: &[(Arc<QueueView>, usize)]) -> Vec<QueueLetters> {
         let view = self.node.shared_view();
         let mut calls = Vec::new();
@@ -148,7 +144,7 @@ impl MirrorService {
                     partition,
                     ..QueueLetters::default()
                 };
-                all.extend(letters.or_else(|| has_letters(queue).then(unknown)));
+                all.push(letters.unwrap_or_else(unknown));
             }
         }
         all

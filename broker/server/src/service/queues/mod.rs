@@ -194,7 +194,11 @@ pub(super) fn worker_name<'a>(principal: &'a Principal, chosen: &'a str) -> &'a 
 }
 
 /// Fails if `value` exceeds `max`.
-pub(super) fn check_max(field: &str, value: usize, max: usize) -> Result<(), BrokerError> {
+pub(super) fn check_max<T: PartialOrd + std::fmt::Display>(
+    field: &str,
+    value: T,
+    max: T,
+) -> Result<(), BrokerError> {
     match value <= max {
         true => Ok(()),
         false => Err(invalid(field, format!("{value} exceeds the maximum of {max}"))),

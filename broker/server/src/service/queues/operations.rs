@@ -6,7 +6,7 @@ use futures::TryStreamExt;
 use highwater_wire::feature_level;
 use highwater_wire::internal::call_queue_request::Request;
 use highwater_wire::internal::count_messages::Selection as Counted;
-use highwater_wire::queue::RECEIPTS_MAX;
+use highwater_wire::queue::{RECEIPTS_MAX, UNREPORTED_MAX};
 use highwater_wire::v1::{self, position::At};
 
 use super::risks::MessageCount;
@@ -14,7 +14,7 @@ use super::{QueueService, check_max, parse_offset, select_partitions};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::QueueView;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, check_feature_level};
 use crate::queues::Selection;
 use crate::service::CallError;
 use crate::service::error::invalid;
@@ -39,14 +39,17 @@ impl QueueService {
     ) -> Result<v1::QueueServiceSeekResponse, CallError> {
         let queue = self.queue_to_operate(principal, &request.queue).await?;
         let position = request.position.unwrap_or_default();
+        if request.unreported > 0 {
+            check_max("unreported", request.unreported, UNREPORTED_MAX)?;
+            let level = self.node.shared_view().feature_level;
+            check_feature_level("reporting lost events", feature_level::SAFE_QUEUES, level)?;
+        }
         if queue.kept_filters.has_discarded() {
             self.plan_seek(principal, &request).await?;
             self.forget_discards(&queue, request.partition).await?;
         }
         let floors = self.seek_unchecked(&queue, request.partition, position).await?;
-        if request.unreported > 0
-            && self.node.shared_view().feature_level >= feature_level::SAFE_QUEUES
-        {
+        if request.unreported > 0 {
             let partitions = floors.iter().map(|floor| floor.partition).collect();
             let request = Request::SetUnreported(request.unreported);
             self.call_partitions(&queue, partitions, &request).try_collect::<Vec<_>>().await?;

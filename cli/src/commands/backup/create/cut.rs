@@ -57,7 +57,7 @@ impl Creator<'_> {
     /// Takes a cut of `topics`, to which it adds the topics and partitions created meanwhile.
     pub(super) async fn cut(&self, topics: &mut Vec<TopicListing>) -> Result<Cut, Failure> {
         let Self { session, admin, staging, .. } = self;
-        let queues = queues::read(session, admin, topics).await?;
+        let mut queues = queues::read(session, admin, topics).await?;
         let (groups, cuts, pause_error) = match self.pause(topics).await? {
             Pause::Held(groups, cuts) => (groups, Some(cuts), None),
             Pause::Failed(why) => (self.committed_offsets(topics).await?, None, Some(why)),
@@ -68,7 +68,7 @@ impl Creator<'_> {
         };
         self.add_new_partitions(topics).await?;
         let bounds = self.query(topics, async |source| source.bounds().await).await?;
-        let extents = match cuts {
+        let extents: ByPartition<Extent> = match cuts {
             Some(mut cuts) => {
                 let extent = |(key, bounds): (_, Bounds)| {
                     let cut = cuts.remove(&key).unwrap_or_default();
@@ -80,6 +80,10 @@ impl Creator<'_> {
             }
             None => self.stable_extents(topics, &bounds).await?,
         };
+        let log_start = |topic: &str, partition| {
+            extents.get(&(topic.to_owned(), partition)).map_or(0, |extent| extent.bounds.start)
+        };
+        queues.pass_deleted(session, admin, log_start).await?;
         Ok(Cut { queues, groups, schedules, extents, pause_error })
     }
 

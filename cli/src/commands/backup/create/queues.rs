@@ -17,7 +17,7 @@ use crate::commands::dead_letters::all_steps;
 use crate::commands::queue::{definitions_if_supported, share_group_configs, share_group_of};
 use crate::failure::Failure;
 
-type QueueSnapshot = (Queue, Vec<QueueProgress>, Option<ClosedLetters>, Vec<KeptFilter>);
+type QueueSnapshot = (Queue, Vec<SavedProgress>, Option<ClosedLetters>, Vec<KeptFilter>);
 
 /// The queues of a run, and the configurations of all share groups.
 pub(super) struct Snapshot {
@@ -39,6 +39,31 @@ impl Snapshot {
             .map(|queue| queue.topic_id.clone())
             .collect()
     }
+
+    /// Passes the messages that were deleted after their queue was read, and before `log_start` was.
+    /// Workers may have finished them meanwhile, so only the queue knows whether any are lost.
+    pub(super) async fn pass_deleted(
+        &mut self,
+        session: &Session,
+        admin: &Admin,
+        log_start: impl Fn(&str, u32) -> i64,
+    ) -> Result<(), Failure> {
+        for (Queue { name, topic, .. }, partitions, ..) in &mut self.queues {
+            let mut is_overtaken = false;
+            for (number, progress) in (0..).zip(&mut *partitions) {
+                is_overtaken |= pass_before(progress, log_start(topic, number)) > 0;
+            }
+            if is_overtaken
+                && let Some((_, later)) =
+                    read_queue(session, name, admin.queue_progress(name)).await?
+            {
+                for (progress, later) in partitions.iter_mut().zip(later) {
+                    progress.unreported = progress.unreported.max(later.unreported);
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Reads the queues of these topics. This precedes reading the records, so that the run has the
@@ -52,7 +77,6 @@ pub(super) async fn read(
     let progress = async |queue: Queue| {
         // In the other order, a job that is redriven meanwhile would be both finished and closed.
         let (name, closed) = (&queue.name, closed_letters(session, admin, &queue).await);
-        let context = format!("reading queue '{}'", name.escape_debug());
         let read = async {
             let (queue, progress) = admin.queue_progress(name).await?;
             // In this order, a filter that is replaced meanwhile is saved as a kept one.
@@ -60,19 +84,9 @@ pub(super) async fn read(
                 Err(error) if error.code() == Code::Unimplemented => Vec::new(),
                 kept => kept?,
             };
-            Ok::<_, AdminError>((queue, progress, kept))
+            Ok((queue, progress.into_iter().map(to_saved).collect(), closed, kept))
         };
-        match session.with_timeout(&context, read).await {
-            Err(failure)
-                if failure.has_reason(reason::UNKNOWN_QUEUE)
-                    || failure.has_reason(reason::QUEUE_TOPIC_DELETED) =>
-            {
-                Ok(None)
-            }
-            snapshot => {
-                snapshot.map(|(queue, progress, kept)| Some((queue, progress, closed, kept)))
-            }
-        }
+        read_queue(session, name, read).await
     };
     let mut queues = definitions_if_supported(session, admin).await?;
     queues.retain(|queue| ids.contains(queue.topic_id.as_str()));
@@ -80,6 +94,28 @@ pub(super) async fn read(
     let queues: Vec<_> = queues.try_collect().await?;
     let share_groups = share_group_configs(session, admin).await?;
     Ok(Snapshot { queues: queues.into_iter().flatten().collect(), share_groups })
+}
+
+fn to_saved(progress: QueueProgress) -> SavedProgress {
+    let QueueProgress { start_offset, end_offset, unfinished, unreported, .. } = progress;
+    SavedProgress { start_offset, end_offset, unfinished, unreported }
+}
+
+/// Returns `None` if the queue or its topic has been deleted.
+async fn read_queue<T>(
+    session: &Session,
+    name: &str,
+    read: impl Future<Output = Result<T, AdminError>>,
+) -> Result<Option<T>, Failure> {
+    match session.with_timeout(&format!("reading queue '{}'", name.escape_debug()), read).await {
+        Err(failure)
+            if failure.has_reason(reason::UNKNOWN_QUEUE)
+                || failure.has_reason(reason::QUEUE_TOPIC_DELETED) =>
+        {
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
 }
 
 /// Reads which of a queue's dead letters no longer wait. A run is still useful without that.
@@ -123,11 +159,8 @@ pub(super) fn add(run: &mut Run, Snapshot { queues, share_groups }: Snapshot) {
     for (Queue { name, topic, topic_id, overrides, .. }, partitions, closed_letters, kept) in queues
     {
         let Some(copy) = run.topics.get(&topic).filter(|it| it.id == topic_id) else { continue };
-        let save = |(progress, copy): (QueueProgress, _)| {
-            let QueueProgress { start_offset, end_offset, unfinished, unreported, .. } = progress;
-            within(SavedProgress { start_offset, end_offset, unfinished, unreported }, copy)
-        };
-        let partitions: Vec<_> = partitions.into_iter().zip(&copy.partitions).map(save).collect();
+        let partitions = partitions.into_iter().zip(&copy.partitions);
+        let partitions = Vec::from_iter(partitions.map(|(progress, copy)| within(progress, copy)));
         let kept_filters = kept
             .into_iter()
             .filter_map(|it| needed_filter(it, &partitions, &copy.partitions))
@@ -169,6 +202,14 @@ fn needed_filter(
     })
 }
 
+/// Marks the messages before `offset` as finished, and counts those that were not.
+fn pass_before(progress: &mut SavedProgress, offset: i64) -> u64 {
+    let listed = progress.unfinished.extract_if(.., |it| *it < offset).count() as u64;
+    let unlisted = u64::try_from(offset - progress.end_offset).unwrap_or(0);
+    progress.end_offset = progress.end_offset.max(offset);
+    listed + unlisted
+}
+
 /// Limits progress to the saved records. Unfinished messages before them are lost, and a queue that
 /// delivers uncommitted records may be past the end of the copy.
 pub(in crate::commands::backup) fn within(
@@ -176,11 +217,10 @@ pub(in crate::commands::backup) fn within(
     copy: &PartitionCopy,
 ) -> SavedProgress {
     let start_offset = progress.start_offset.max(copy.first_offset).min(copy.next_offset);
-    let end_offset = progress.end_offset.clamp(start_offset, copy.next_offset);
-    let listed = progress.unfinished.partition_point(|offset| *offset < start_offset);
-    let unlisted = u64::try_from(start_offset - progress.end_offset).unwrap_or(0);
-    progress.unreported += listed as u64 + unlisted;
-    progress.unfinished.retain(|offset| (start_offset..end_offset).contains(offset));
+    let lost = pass_before(&mut progress, start_offset);
+    progress.unreported = progress.unreported.saturating_add(lost);
+    let end_offset = progress.end_offset.min(copy.next_offset);
+    progress.unfinished.retain(|offset| *offset < end_offset);
     SavedProgress { start_offset, end_offset, ..progress }
 }
 
@@ -205,5 +245,8 @@ mod tests {
         ] {
             assert_eq!(within(before, &copy), after);
         }
+        let mut overtaken = progress(0, 5, &[2], 0);
+        assert_eq!(pass_before(&mut overtaken, 8), 4);
+        assert_eq!(within(overtaken, &copy), progress(10, 10, &[], 2), "only later ones are lost");
     }
 }

@@ -48,7 +48,7 @@ impl Restorer<'_> {
             return Err(Failure::error("the cluster's feature level does not include queues")
                 .hint("upgrade all nodes and run 'broker-cli cluster finalize', or add --skip-queues '*'"));
         }
-        self.check_kept_filters(plan).await?;
+        self.check_feature_level(plan).await?;
         let existing = self.existing_queues().await?;
         let mut names = BTreeSet::new();
         for (job, queue) in queues(plan) {
@@ -86,22 +86,23 @@ impl Restorer<'_> {
         Ok(())
     }
 
-    /// Fails if the cluster would pass over messages that a change of a queue's filter has kept.
-    async fn check_kept_filters(&self, plan: &Plan) -> Result<(), Failure> {
-        let Some((_, queue)) = queues(plan).find(|(_, it)| !it.saved.kept_filters.is_empty())
-        else {
-            return Ok(());
-        };
+    /// Fails if the cluster cannot store all of a queue's state.
+    async fn check_feature_level(&self, plan: &Plan) -> Result<(), Failure> {
         let cluster = self.admin.cluster_info();
         let cluster = self.session.with_timeout("describing the cluster", cluster).await?;
-        if cluster.broker.feature_level >= feature_level::KEPT_FILTERS {
-            return Ok(());
-        }
-        let message = format!(
-            "queue '{}' has events of an earlier filter, which need feature level {}",
-            queue.name.escape_debug(),
-            feature_level::KEPT_FILTERS
-        );
+        let unsupported = queues(plan).find_map(|(_, SelectedQueue { name, saved, .. })| {
+            let (what, level) = if saved.partitions.iter().any(|it| it.unreported > 0) {
+                ("unreported losses", feature_level::SAFE_QUEUES)
+            } else if !saved.kept_filters.is_empty() {
+                ("events of an earlier filter", feature_level::KEPT_FILTERS)
+            } else {
+                return None;
+            };
+            let name = name.escape_debug();
+            (cluster.broker.feature_level < level)
+                .then(|| format!("queue '{name}' has {what}, which need feature level {level}"))
+        });
+        let Some(message) = unsupported else { return Ok(()) };
         Err(Failure::error(message).hint(format!(
             "upgrade all nodes and run 'broker-cli cluster finalize', or {SKIP_HINT}"
         )))

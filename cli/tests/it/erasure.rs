@@ -191,6 +191,25 @@ fn trim_does_not_wait_for_the_copy_of_a_compacted_partition() {
 }
 
 #[test]
+fn trim_erases_the_log_of_a_replica_that_is_still_catching_up() {
+    let nodes = Nodes::start_with(2, |config| {
+        check_often(config);
+        config.cluster_move_bytes_per_second = 128 << 10;
+    });
+    nodes.run_ok("topic create people -p1 -r1");
+    nodes.move_to("people", 1);
+    nodes.store("produce people", "SECRET\n");
+    // Their copy takes longer than the test waits.
+    nodes.produce("produce people", &format!("{:50000}\n", "x").repeat(400));
+    nodes.run_ok("cluster move people -p0 --to 2");
+    let is_copied = || async { !files_with(&nodes.data_dirs[1], SECRET).is_empty() };
+    nodes.runtime.block_on(until("the first event", is_copied));
+    nodes.run_ok("topic trim people --to 1");
+    nodes.until_erased();
+    assert!(stdout(&nodes.run("cluster health")).contains("is moving"));
+}
+
+#[test]
 fn copy_of_a_compacted_partition_ends_although_trims_keep_rewriting_it() {
     let nodes = Nodes::start_with(2, |config| {
         // A trim is erased after two sweeps, in half the time that the whole file takes to copy.

@@ -247,7 +247,8 @@ pub struct QueueProgress {
     pub end_offset: i64,
     /// The messages below `end_offset` that are not finished, in ascending order.
     pub unfinished: Vec<i64>,
-    /// The number of lost messages whose report no worker has acknowledged.
+    /// The number of lost messages whose report no worker has acknowledged, and of deleted ones that are
+    /// still in flight.
     pub unreported: u64,
 }
 

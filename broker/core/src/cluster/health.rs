@@ -230,7 +230,8 @@ impl Survey {
             Err(why) => {
                 self.availability.is_metadata_leaderless = true;
                 let cause = format!(
-                    "the metadata group has no responding leader ({why}): topics cannot be changed"
+                    "node {} reaches no leader of the metadata group ({why}), so it cannot change topics",
+                    self.viewpoint.own
                 );
                 // Otherwise the findings of the dead nodes say so.
                 nodes.dead.is_empty().then(|| Kind::MetadataLeaderless.of_cluster(cause))

@@ -21,6 +21,7 @@ mod conditions;
 mod conditions_tests;
 mod discard;
 mod early_acks;
+mod early_trims;
 #[cfg(test)]
 mod forged_message_tests;
 #[cfg(test)]
@@ -509,6 +510,7 @@ impl Core {
             entry_term: last.map_or(message.log_term, |entry| entry.term),
         };
         let is_commit_notice = digests.is_none() && self.is_commit_notice(&message);
+        let (term, trim) = (message.term, early_trims::trim_of(&message));
         if let Err(error) = self.raw.step(message) {
             return Err(error.to_string());
         }
@@ -523,6 +525,9 @@ impl Core {
         self.advance(effects);
         // Drop the fetched segments if raft ignored the snapshot.
         self.received = None;
+        if trim > 0 && term == self.raw.raft.term {
+            self.follow_trim(trim, effects);
+        }
         Ok(())
     }
 

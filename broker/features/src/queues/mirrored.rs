@@ -23,7 +23,7 @@ impl QueuePartition {
             RedrivenLetters { group, offsets: OffsetSet::from(0..end).encode(), closed_count: None }
         });
         let read = |queue: &mut Queue| {
-            (queue.committed_letters(), queue.outcomes().waiting_letters, queue.losses())
+            (queue.committed_letters(), queue.outcomes().waiting_letters, queue.losses_of_copy())
         };
         let (committed, waiting, losses) = self.call(read).await?;
         let mut report = QueueLetters {

@@ -5547,7 +5547,8 @@ pub struct RaftMessage {
     /// Whether the sender rejects the receiver's request.
     #[prost(bool, tag = "10")]
     pub reject: bool,
-    /// For a rejected append, the index at which the leader should retry.
+    /// For a rejected append, the index at which the leader should retry. From a leader, the offset of a
+    /// trim that the receiver may not have yet.
     #[prost(uint64, tag = "11")]
     pub reject_hint: u64,
     /// Opaque.

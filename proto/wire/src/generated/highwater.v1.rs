@@ -3800,7 +3800,8 @@ pub struct QueueProgress {
     /// The messages below `end_offset` that are not finished, in ascending order.
     #[prost(int64, repeated, tag = "2")]
     pub unfinished: ::prost::alloc::vec::Vec<i64>,
-    /// The number of lost messages whose report no worker has acknowledged.
+    /// The number of lost messages whose report no worker has acknowledged, and of deleted ones that are
+    /// still in flight.
     #[prost(uint64, tag = "3")]
     pub unreported: u64,
 }

@@ -118,7 +118,8 @@ impl Node {
                     if let Some(local) =
                         local.as_ref().filter(|_| has_begun && kafka_rate.is_none())
                     {
-                        plan.sizes.insert((group, replica), local.status().size_bytes);
+                        // Without the compacted part, which grows before the log drops what it covers.
+                        plan.sizes.insert((group, replica), local.shared.reader.log.size_bytes());
                     }
                 }
             }

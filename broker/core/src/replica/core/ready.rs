@@ -227,6 +227,7 @@ impl Core {
                 continue;
             }
             self.add_comparison(&mut message);
+            self.add_trim(&mut message);
             debug_assert!(!self.has_unsynced_vote(&message), "{message:?} is sent before its sync");
             if message.get_msg_type() == MessageType::MsgTimeoutNow {
                 // Raft waits only until the target has the entries, which is not yet a majority.
@@ -509,7 +510,12 @@ impl Core {
     }
 
     /// Applies a new log start offset. Segments below it are removed only after it is durable.
-    fn advance_log_start(&mut self, advance: AdvanceLogStart, index: u64, effects: &mut Effects) {
+    pub(super) fn advance_log_start(
+        &mut self,
+        advance: AdvanceLogStart,
+        index: u64,
+        effects: &mut Effects,
+    ) {
         let end = self.log.reader().end_offset(index).unwrap_or(self.high_watermark);
         let offset = advance.log_start_offset.min(end);
         self.state.log_start_offset = self.state.log_start_offset.max(offset);

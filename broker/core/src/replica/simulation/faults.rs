@@ -239,7 +239,8 @@ impl World {
         let Some(leader) = leader else { return };
         let published = leader.core(group).expect("a leader is running").view();
         let to = self.random.random_range(published.log_start_offset..=published.high_watermark);
-        let body = ProposalBody::AdvanceLogStart(to);
+        let body =
+            if to % 2 == 0 { ProposalBody::Trim(to) } else { ProposalBody::AdvanceLogStart(to) };
         leader.proposals.push((group, Proposal { token: 0, body }));
         self.counters.count("trims");
     }

@@ -163,7 +163,7 @@ impl Queue {
         v1::QueueProgress {
             end_offset: wire(end_offset),
             unfinished: unfinished.ranges().flatten().map(wire).collect(),
-            unreported: self.unreported(),
+            unreported: self.losses_of_copy().unreported,
         }
     }
 

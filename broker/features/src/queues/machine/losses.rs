@@ -33,11 +33,11 @@ impl Queue {
     }
 
     /// Counts the lost messages whose report is not acknowledged, including uncommitted ones.
-    pub(super) fn unreported(&self) -> u64 {
+    fn unreported(&self) -> u64 {
         (self.state.lost + self.writing.lost + self.pending.lost).saturating_sub(self.reported())
     }
 
-    /// Gives a copy of a queue its original's [`Self::unreported`].
+    /// Gives a copy of a queue the count of its original's [`Self::losses_of_copy`].
     pub(in crate::queues) fn set_unreported(&mut self, count: u64) {
         let unreported = self.unreported();
         if count < unreported {
@@ -47,14 +47,23 @@ impl Queue {
         }
     }
 
-    pub(in crate::queues) fn losses(&self) -> QueueLosses {
-        QueueLosses { expired: self.state.expired, unreported: self.unreported() }
+    /// Returns the losses of a copy of this queue. They include the deleted messages that a worker
+    /// here may still finish.
+    pub(in crate::queues) fn losses_of_copy(&self) -> QueueLosses {
+        let mut deleted = self.state.unfinished(0..self.log_start());
+        for changes in [&self.pending, &self.writing] {
+            let finished = changes.acknowledged.ranges().chain(changes.expired.ranges());
+            finished.for_each(|range| deleted.remove(range));
+        }
+        let count = deleted.len() - self.survey.tally(&deleted).total();
+        let unreported = self.unreported() + if self.context.reports_losses { count } else { 0 };
+        QueueLosses { expired: self.state.expired + count, unreported }
     }
 
     /// Gives a mirrored queue its source's losses, and returns whether they differed. It trails the
     /// source's workers, so its own include messages that they have finished.
     pub(in crate::queues) fn follow_losses(&mut self, source: Option<QueueLosses>) -> bool {
-        let own = self.losses();
+        let own = QueueLosses { expired: self.state.expired, unreported: self.unreported() };
         let mut source = source.unwrap_or(QueueLosses { unreported: 0, ..own });
         // The copy may have started later.
         source.expired = source.expired.min(self.state.finished_since_start().max(own.expired));

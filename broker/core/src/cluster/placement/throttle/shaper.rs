@@ -33,7 +33,7 @@ type FlowId = (GroupId, ReplicaId);
 pub(super) struct ShapingPlan {
     pub(super) flows: BTreeMap<FlowId, Vec<Limit>>,
     pub(super) rates: BTreeMap<Limit, u64>,
-    /// The size of the partition of each flow whose growth does not count against its limits.
+    /// The size of the log of each flow whose growth does not count against its limits.
     pub(super) sizes: BTreeMap<FlowId, u64>,
 }
 

@@ -92,3 +92,17 @@ fn copy_follows_the_unreported_losses_of_its_original() {
         assert_eq!(partition.report(&worker(1)).map_or(0, |loss| loss.count), count);
     }
 }
+
+#[test]
+fn deleted_message_is_lost_to_a_copy_while_it_is_in_flight() {
+    let mut partition = partition(5, |_| {});
+    let delivery = partition.take(1)[0];
+    let in_flight = partition.counts().in_flight;
+    partition.log_start = 5;
+    assert_eq!(partition.queue().progress().unreported, 5);
+    assert_eq!(partition.report(&worker(2)).map_or(0, |loss| loss.count), 5 - in_flight);
+    partition.act(Action::Acknowledge, delivery);
+    partition.commit_all();
+    let losses = partition.queue().losses_of_copy();
+    assert_eq!((losses.expired, losses.unreported), (4, 4));
+}

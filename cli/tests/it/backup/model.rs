@@ -308,6 +308,8 @@ impl Harness {
             }
         });
         self.is_recovered = true;
+        let (set, unset) = (BTreeMap::<String, String>::new(), ["cleanup.paused".to_owned()]);
+        admin.update_topic(COMPACTED, set, unset).await.expect("compaction resumes");
         // The number of surviving records is unpredictable, so the model adopts the actual bounds.
         for topic in TOPICS {
             for partition in 0..PARTITIONS {

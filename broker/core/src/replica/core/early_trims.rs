@@ -16,13 +16,14 @@ pub(super) fn trim_of(message: &Message) -> u64 {
 }
 
 impl Core {
-    /// A follower whose log is not compared yet may have other events at those offsets.
+    /// A voter whose log is not compared yet may have other events at those offsets.
     pub(super) fn add_trim(&self, message: &mut Message) {
         if self.state.trimmed_to > 0
             && may_carry_trim(message)
             && let Some(progress) = self.raw.raft.prs().get(message.to)
             && (1..self.state.applied_index).contains(&progress.matched)
-            && self.has_compared_to(message.to, 1)
+            && (self.has_compared(message.to)
+                || self.raw.store().members.learners.contains(&message.to))
         {
             message.reject_hint = self.state.trimmed_to.min(self.state.log_start_offset);
         }

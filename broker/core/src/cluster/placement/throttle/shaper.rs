@@ -126,12 +126,24 @@ impl ShaperState {
         self.sizes = sizes;
     }
 
+    /// Copies the offset of a trim (`early_trims.rs`) from a heartbeat to the messages that wait before it.
+    fn forward_trim(&mut self, heartbeat: &GroupMessage) {
+        let trim =
+            heartbeat.message.as_ref().filter(|it| !it.reject).map_or(0, |it| it.reject_hint);
+        let held =
+            self.held.iter_mut().filter(|(_, it)| trim > 0 && flow_of(it) == flow_of(heartbeat));
+        held.filter_map(|(_, it)| it.message.as_mut()).for_each(|it| it.reject_hint = trim);
+    }
+
     /// Returns the message if it may be sent now. Otherwise holds or drops it.
     fn admit(&mut self, node: NodeId, message: GroupMessage) -> Option<GroupMessage> {
         let flow = flow_of(&message);
         let Some(limits) = self.flows.get(&flow) else { return Some(message) };
         let held = self.held_counts.get(&flow).copied().unwrap_or(0);
-        let Some(bytes) = payload_bytes(&message) else { return (held == 0).then_some(message) };
+        let Some(bytes) = payload_bytes(&message) else {
+            self.forward_trim(&message);
+            return (held == 0).then_some(message);
+        };
         let has_balance = |limit| self.balances.get(limit).is_none_or(|balance| *balance > 0);
         if held == 0 && limits.iter().all(has_balance) {
             for limit in limits {

@@ -56,9 +56,13 @@ pub(crate) struct ReplicaCopy {
 
 impl ReplicaCopy {
     fn from_log(log: &LogReader) -> Self {
-        let (last_index, end_offset) = (log.last_index(), log.next_offset());
-        let leader_epoch = log.term(last_index).unwrap_or(0);
-        Self { leader_epoch, last_index, end_offset, ..Self::default() }
+        let last_index = log.last_index();
+        Self {
+            leader_epoch: log.term(last_index).unwrap_or(0),
+            last_index,
+            end_offset: log.next_offset(),
+            ..Self::default()
+        }
     }
 
     fn ending_at(end: LogStart, set_aside: Option<PathBuf>) -> Self {

@@ -20,10 +20,48 @@ use crate::cluster::{GroupId, METADATA_GROUP, ReplicaId};
 const MAGIC: [u8; 8] = *b"HWFENCES";
 const FILE_NAME: &str = "fences";
 
+/// The highest fence of each Raft group that has been recovered.
+#[derive(Debug, Default)]
+struct FenceSet(BTreeMap<GroupId, Fence>);
+
+impl FenceSet {
+    /// Merges `fences` into the set, and returns the groups whose fences have risen.
+    fn merge(&mut self, fences: &[Fence]) -> Vec<GroupId> {
+        let mut raised = Vec::new();
+        for fence in fences {
+            let known = self.get(fence.group_id);
+            let merged = Fence {
+                group_id: fence.group_id,
+                first_replica_id: known.first_replica_id.max(fence.first_replica_id),
+                leader_epoch: known.leader_epoch.max(fence.leader_epoch),
+            };
+            if merged != known {
+                self.0.insert(fence.group_id, merged);
+                raised.push(fence.group_id);
+            }
+        }
+        raised
+    }
+
+    fn get(&self, group_id: GroupId) -> Fence {
+        self.0.get(&group_id).copied().unwrap_or(Fence { group_id, ..Fence::default() })
+    }
+
+    /// Removes everything that a fenced replica sent, or that is addressed to one.
+    fn filter(&self, batch: &mut PeerBatch) {
+        let allows = |raft_group, from: ReplicaId, to: ReplicaId| {
+            from.min(to) >= self.get(raft_group).first_replica_id
+        };
+        let PeerBatch { messages, appended, quiesces, .. } = batch;
+        messages.retain(|it| it.message.iter().all(|raft| allows(it.group_id, raft.from, raft.to)));
+        appended.retain(|it| allows(it.group_id, it.from_replica, it.to_replica));
+        quiesces.retain(|it| allows(it.group_id, it.from_replica, it.to_replica));
+    }
+}
+
 /// This node's fences, in memory and in the file `fences`.
 pub(crate) struct Fences {
-    /// The highest fence of each Raft group that has been recovered.
-    set: RwLock<BTreeMap<GroupId, Fence>>,
+    set: RwLock<FenceSet>,
     /// Number of changes to `set`. The count is 0 while the set is empty, so hot paths can skip the
     /// lock.
     version: AtomicU64,
@@ -47,9 +85,11 @@ impl Fences {
     ) -> Result<Self, StorageError> {
         let file = SavedMessage::<SavedFences>::open(disk, data_dir.join(FILE_NAME), MAGIC)?;
         let saved = file.get().unwrap_or_default();
+        let mut set = FenceSet::default();
+        let version = u64::from(!set.merge(&saved.fences).is_empty());
         Ok(Self {
-            set: RwLock::new(saved.fences.iter().map(|it| (it.group_id, *it)).collect()),
-            version: AtomicU64::new(u64::from(!saved.fences.is_empty())),
+            set: RwLock::new(set),
+            version: AtomicU64::new(version),
             removed_replicas: Mutex::new(saved.removed_replica_ids.into_iter().collect()),
             is_checked: AtomicBool::new(!is_member),
             file,
@@ -60,21 +100,7 @@ impl Fences {
 
     /// Adds fences in memory, effective immediately. Returns the groups of the new ones.
     pub(crate) fn merge(&self, fences: &[Fence]) -> Vec<GroupId> {
-        let mut raised = Vec::new();
-        for &Fence { group_id, first_replica_id, leader_epoch } in fences {
-            let mut set = self.set.write();
-            let known =
-                set.get(&group_id).copied().unwrap_or(Fence { group_id, ..Fence::default() });
-            let merged = Fence {
-                group_id,
-                first_replica_id: known.first_replica_id.max(first_replica_id),
-                leader_epoch: known.leader_epoch.max(leader_epoch),
-            };
-            if merged != known {
-                set.insert(group_id, merged);
-                raised.push(group_id);
-            }
-        }
+        let raised = if fences.is_empty() { Vec::new() } else { self.set.write().merge(fences) };
         if !raised.is_empty() {
             self.version.fetch_add(1, Ordering::AcqRel);
             self.changed.notify_one();
@@ -94,13 +120,15 @@ impl Fences {
     }
 
     pub(crate) fn all(&self) -> Vec<Fence> {
-        self.set.read().values().copied().collect()
+        self.set.read().0.values().copied().collect()
     }
 
     /// Returns the fence of a Raft group; all zero if the group was never recovered.
     pub(crate) fn get(&self, group_id: GroupId) -> Fence {
-        let known = (self.version() > 0).then(|| self.set.read().get(&group_id).copied());
-        known.flatten().unwrap_or(Fence { group_id, ..Fence::default() })
+        match self.version() {
+            0 => Fence { group_id, ..Fence::default() },
+            _ => self.set.read().get(group_id),
+        }
     }
 
     pub(crate) fn is_fenced(&self, raft_group: GroupId, replica: ReplicaId) -> bool {
@@ -134,12 +162,13 @@ impl Fences {
     /// Drops Raft traffic from or to fenced replicas, and all Raft traffic until the startup check
     /// for fences has finished. Raft treats these messages as lost.
     pub(crate) fn filter(&self, batch: &mut PeerBatch) {
-        let allows =
-            |group, from: ReplicaId, to| self.is_checked() && !self.is_fenced(group, from.min(to));
-        let PeerBatch { messages, appended, quiesces, .. } = batch;
-        messages.retain(|it| it.message.iter().all(|raft| allows(it.group_id, raft.from, raft.to)));
-        appended.retain(|it| allows(it.group_id, it.from_replica, it.to_replica));
-        quiesces.retain(|it| allows(it.group_id, it.from_replica, it.to_replica));
+        if !self.is_checked() {
+            batch.messages.clear();
+            batch.appended.clear();
+            batch.quiesces.clear();
+        } else if self.version() > 0 {
+            self.set.read().filter(batch);
+        }
     }
 }
 

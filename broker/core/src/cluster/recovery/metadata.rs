@@ -41,20 +41,20 @@ impl Recovery<'_> {
 
     /// Takes the next step that a recovery of the metadata group requires of this node, if any.
     pub(in crate::cluster) async fn catch_up_with_recovery(self) {
-        let id_floor = self.node.inner.fences.get(METADATA_GROUP).first_replica_id;
-        let in_service = self.node.replica(METADATA_GROUP).map(|replica| replica.replica_id());
-        let own = self.node.engine().replica_of(METADATA_GROUP).ok().flatten().unwrap_or(0);
-        let outcome = if self.node.has_abandoned_metadata() && in_service == Some(id_floor) {
-            // This node is the source of the recovery.
-            self.finish_metadata_recovery().await.map_err(|error| error.to_string())
-        } else if id_floor == 0 || own < id_floor || self.node.metadata_leader() == 0 {
-            self.adopt_assigned_metadata_replica().await
-        } else {
-            Ok(())
+        let outcome = match self.has_unfinished_recovery() {
+            true => self.finish_metadata_recovery().await.map_err(|error| error.to_string()),
+            false => self.follow_recovered_metadata().await,
         };
         if let Err(error) = outcome {
             tracing::warn!(%error, "cannot switch to the recovered metadata yet; retrying");
         }
+    }
+
+    /// Whether this node is the source of a recovery whose command it has not applied.
+    fn has_unfinished_recovery(self) -> bool {
+        let id_floor = self.node.inner.fences.get(METADATA_GROUP).first_replica_id;
+        let own = self.node.replica(METADATA_GROUP).map(|replica| replica.replica_id());
+        self.node.has_abandoned_metadata() && own == Some(id_floor)
     }
 
     /// Commits the command that ends a recovery. Safe to repeat.
@@ -87,6 +87,16 @@ impl Recovery<'_> {
             keeps_authorization,
         };
         self.node.propose_command(command(Command::RecoverMetadata(recover))).await.map(drop)
+    }
+
+    /// Replaces this node's metadata replica if a recovery elsewhere has assigned it a newer one.
+    async fn follow_recovered_metadata(self) -> Result<(), String> {
+        let own = self.node.engine().replica_of(METADATA_GROUP).ok().flatten().unwrap_or(0);
+        let id_floor = self.node.inner.fences.get(METADATA_GROUP).first_replica_id;
+        if id_floor > 0 && own >= id_floor && self.node.metadata_leader() != 0 {
+            return Ok(());
+        }
+        self.adopt_assigned_metadata_replica().await
     }
 
     /// Replaces this node's metadata replica if the cluster has assigned it a newer one, as it does

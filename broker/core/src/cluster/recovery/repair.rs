@@ -15,7 +15,7 @@ use highwater_wire::shell;
 use highwater_wire::v1::QuarantinedReplica;
 use tokio::sync::Semaphore;
 
-use self::plan::RepairError::{self, Permanent, Transient};
+use self::plan::{FetchFailure, RepairError};
 use super::{Repairs, sources};
 use crate::backoff::Backoff;
 use crate::cluster::node::Node;
@@ -128,7 +128,7 @@ impl Repairs<'_> {
             let lock = self.node.inner.replicas.lock(group).await;
             let outcome = match self.is_replaced(group) {
                 true if group == METADATA_GROUP => {
-                    self.install_new_metadata_replica().await.map_err(Transient)
+                    self.install_new_metadata_replica().await.map_err(RepairError::Transient)
                 }
                 true => Ok(()),
                 false => self.repair(group, slots).await,
@@ -136,8 +136,8 @@ impl Repairs<'_> {
             drop(lock);
             match outcome {
                 Ok(()) => return group,
-                Err(Transient(why)) => self.back_off(group, &why).await,
-                Err(Permanent(why)) => {
+                Err(RepairError::Transient(why)) => self.back_off(group, &why).await,
+                Err(RepairError::Permanent(why)) => {
                     // A restored node has reported that once for all its replicas.
                     if !self.node.engine().journal_record(group).is_ok_and(|it| it.is_incomplete())
                     {
@@ -240,11 +240,11 @@ impl Repairs<'_> {
                     let status = "fetching entries from other replicas".to_owned();
                     self.node.inner.replicas.set_repair_status(group, status);
                 }
-                Err(Transient(why)) => {
+                Err(RepairError::Transient(why)) => {
                     let why = format!("{why}; unless another replica returns, {SALVAGE_REMEDY}");
                     if group == METADATA_GROUP {
                         // Nothing else would unlock the directory for a recovery.
-                        return Err(Transient(why));
+                        return Err(RepairError::Transient(why));
                     }
                     // It may wait for good, and must not keep other repairs from starting.
                     drop(slot);
@@ -289,14 +289,12 @@ impl Repairs<'_> {
             tracing::debug!(group, first, last, node, "fetching entries for a repair");
             let (entries, origin) = match sources::fetch(self.node, &address, group, gap).await {
                 Ok(Supply::Entries(entries, origin)) => (entries, origin),
-                Ok(Supply::NoneBefore(index)) => {
-                    failures.push(Permanent(format!(
-                        "node {node} lacks the entries before index {index}"
-                    )));
+                Ok(Supply::NoneBefore(first_index)) => {
+                    failures.push((node, FetchFailure::Dropped { first_index }));
                     continue;
                 }
                 Err(why) => {
-                    failures.push(Transient(why));
+                    failures.push((node, FetchFailure::RequestFailed(why)));
                     continue;
                 }
             };
@@ -309,17 +307,15 @@ impl Repairs<'_> {
             (repair, outcome) = supplying.await;
             match outcome {
                 Ok(()) if count > 0 => return (repair, Ok(count)),
-                Ok(()) => {
-                    failures.push(Transient(format!("node {node} has none of the missing entries")))
-                }
+                Ok(()) => failures.push((node, FetchFailure::Behind)),
                 Err(error) if repair.gap().is_none() => {
                     return (repair, Err(plan::classify_scan_failure(&error.into())));
                 }
                 // Another replica may have the right ones.
-                Err(error) => failures.push(Transient(format!("node {node}: {error}"))),
+                Err(error) => failures.push((node, FetchFailure::Rejected(error.to_string()))),
             }
         }
-        (repair, Err(plan::combine(&failures)))
+        (repair, Err(plan::classify_fetch_failures(&failures)))
     }
 
     /// Returns the other nodes that hold a replica of a group, with their addresses.

@@ -19,6 +19,18 @@ pub(crate) enum RepairError {
     Permanent(String),
 }
 
+/// Why a node could not supply the missing entries.
+pub(super) enum FetchFailure {
+    /// The request failed. The error includes the node's address.
+    RequestFailed(String),
+    /// It has deleted or lost the first entries of the gap.
+    Dropped { first_index: u64 },
+    /// Its log does not reach the gap yet.
+    Behind,
+    /// Its entries do not match the local log.
+    Rejected(String),
+}
+
 /// Returns the `damaged` replicas whose repair starts now, and adds them to `in_progress`. One that
 /// is no longer `out` of service has been repaired or replaced, and may be damaged again.
 pub(super) fn start_repairs(
@@ -43,14 +55,23 @@ pub(super) fn repair_sources(
     Ok(addresses.into_iter().filter(|(node, _)| *node != own && holders.contains(node)).collect())
 }
 
-/// Combines the failures of a round in which no node filled the gap. A retry may succeed unless each
-/// of them is permanent.
-pub(super) fn combine(failures: &[RepairError]) -> RepairError {
-    use RepairError::{Permanent, Transient};
-    let why = Vec::from_iter(failures.iter().map(|(Permanent(it) | Transient(it))| it.as_str()));
-    match !failures.is_empty() && failures.iter().all(|it| matches!(it, Permanent(_))) {
-        true => Permanent(why.join("; ")),
-        false => Transient(why.join("; ")),
+/// Classifies a round in which no node filled the gap. The error is permanent only if every node
+/// has deleted or lost the entries.
+pub(super) fn classify_fetch_failures(failures: &[(NodeId, FetchFailure)]) -> RepairError {
+    let describe = |(node, failure): &(NodeId, FetchFailure)| match failure {
+        FetchFailure::RequestFailed(error) => error.clone(),
+        FetchFailure::Dropped { first_index } => {
+            format!("node {node} lacks the entries before index {first_index}")
+        }
+        FetchFailure::Behind => format!("node {node} has none of the missing entries"),
+        FetchFailure::Rejected(error) => format!("node {node}: {error}"),
+    };
+    let why = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
+    let all_dropped =
+        failures.iter().all(|(_, failure)| matches!(failure, FetchFailure::Dropped { .. }));
+    match all_dropped && !failures.is_empty() {
+        true => RepairError::Permanent(why),
+        false => RepairError::Transient(why),
     }
 }
 
@@ -133,12 +154,28 @@ mod tests {
 
     #[test]
     fn gap_is_unrepairable_only_if_all_sources_dropped_its_entries() {
-        use RepairError::{Permanent, Transient};
-        let dropped = || Permanent("dropped".into());
-        assert_eq!(combine(&[dropped(), dropped()]), Permanent("dropped; dropped".into()));
-        let unreachable = Transient("unreachable".into());
-        assert_eq!(combine(&[dropped(), unreachable]), Transient("dropped; unreachable".into()));
-        assert!(matches!(combine(&[]), Transient(_)), "no source was available");
+        let dropped = |node| (node, FetchFailure::Dropped { first_index: 90 });
+        let both =
+            "node 2 lacks the entries before index 90; node 3 lacks the entries before index 90";
+        assert_eq!(
+            classify_fetch_failures(&[dropped(2), dropped(3)]),
+            RepairError::Permanent(both.into())
+        );
+        for (failure, why) in [
+            (FetchFailure::RequestFailed("host3 is unreachable".into()), "host3 is unreachable"),
+            (FetchFailure::Behind, "node 3 has none of the missing entries"),
+            (FetchFailure::Rejected("another term".into()), "node 3: another term"),
+        ] {
+            let why = format!("node 2 lacks the entries before index 90; {why}");
+            assert_eq!(
+                classify_fetch_failures(&[dropped(2), (3, failure)]),
+                RepairError::Transient(why)
+            );
+        }
+        assert!(
+            matches!(classify_fetch_failures(&[]), RepairError::Transient(_)),
+            "no source was available"
+        );
     }
 
     #[test]

@@ -7,8 +7,9 @@ use std::time::Duration;
 pub use highwater_wire::epochs::may_span_recovery;
 use highwater_wire::v1;
 pub use v1::{
-    LostOffsets, RecoveryPlan, RecoveryServiceRecoverResponse as Copies, ReplicaCopy, SetAsideCopy,
-    UnknownUploads, UploadedCopy, UploadsChoice,
+    ListRecoveryCandidatesResponse as Candidates, LostOffsets, RecoveryCandidate, RecoveryPlan,
+    RecoveryServiceRecoverResponse as Copies, ReplicaCopy, SetAsideCopy, UnknownUploads,
+    UploadedCopy, UploadsChoice,
 };
 
 use crate::admin::Admin;
@@ -42,6 +43,12 @@ pub struct SetAsidePage {
 
 #[doc(hidden)]
 impl Admin {
+    /// Lists the partitions that may need a recovery. `topic` is empty for all topics.
+    pub async fn recovery_candidates(&self, topic: &str) -> Result<Candidates, AdminError> {
+        self.call(RetryMode::Always, v1::ListRecoveryCandidatesRequest { topic: topic.into() })
+            .await
+    }
+
     /// Lists a group's surviving copies, and what a recovery from each would do.
     pub async fn copies(
         &self,
@@ -79,6 +86,17 @@ impl Admin {
         let mut request = v1::ListSetAsideRequest::default();
         topic.clone_into(&mut request.topic);
         self.call_on_copies(RetryMode::Always, request).await
+    }
+
+    /// Returns a listed copy as a comparison with its partition finds it.
+    pub async fn compare_set_aside(
+        &self,
+        copy: &SetAsideCopy,
+        reads_all: bool,
+    ) -> Result<SetAsideCopy, AdminError> {
+        let request = v1::CompareSetAsideRequest { copy: Some(copy.clone()), reads_all };
+        let compared = self.call_on_copies(RetryMode::Always, request).await?.copy;
+        compared.ok_or(AdminError::Malformed { what: "a comparison without a copy".into() })
     }
 
     /// Deletes copies that a node has set aside, or all of them if `directories` is empty. Returns

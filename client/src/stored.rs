@@ -6,8 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_transport::any_message::AnyMessage;
 use highwater_wire::batch::{
-    BatchBuilder, BatchHeader, BatchLimits, BatchView, Compression, HEADER_BYTES, is_loss,
-    without_transaction,
+    BatchBuilder, BatchLimits, BatchView, Compression, HEADER_BYTES, is_loss, without_transaction,
 };
 use highwater_wire::isolation::Isolation;
 use highwater_wire::v1;
@@ -133,16 +132,7 @@ impl StoredBatch {
     /// Whether both batches encode the same records at the same offsets. Ignores the producer, its
     /// transaction and the leader epoch, which [`Admin::restore_batches`] replaces.
     pub fn has_same_records(&self, other: &Self) -> bool {
-        let essential = |batch: &Self| BatchHeader {
-            leader_epoch: -1,
-            crc: 0,
-            producer_id: -1,
-            producer_epoch: -1,
-            base_sequence: -1,
-            ..batch.0.header().with_transactional(false)
-        };
-        essential(self) == essential(other)
-            && self.bytes().get(HEADER_BYTES..) == other.bytes().get(HEADER_BYTES..)
+        self.0.has_same_records(&other.0)
     }
 
     /// Like [`Self::has_same_records`], but ignores the records before `offset`. Once they are trimmed,

@@ -1,7 +1,6 @@
 //! `cluster lost-events`: lists the copies that were set aside, and prints the events that their
 //! partitions lack, in the form that `produce` accepts.
 
-mod compare;
 mod merge;
 
 use std::collections::BTreeMap;
@@ -67,14 +66,11 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
     }
     let must_compare = args.offset.is_none() && !args.discard_events;
     let readable = copies.iter_mut().filter(|copy| must_compare && copy.error.is_empty());
-    let compare = async |copy: &mut SetAsideCopy| match compare::lost_offset(&admin, copy).await {
-        Ok(lost_offset) => {
-            // Damage may hide later events.
-            copy.has_unknown_gaps |= copy.end_offset.is_none() && lost_offset != copy.lost_offset;
-            copy.lost_offset = lost_offset;
-        }
-        Err(why) => copy.error = why,
-    };
+    let compare =
+        async |copy: &mut SetAsideCopy| match admin.compare_set_aside(copy, args.delete).await {
+            Ok(compared) => *copy = compared,
+            Err(error) => copy.error = error.to_string(),
+        };
     stream::iter(readable).for_each_concurrent(CONCURRENT_COMPARISONS_MAX, compare).await;
     let mut node_errors = listed.node_errors;
     node_errors.retain(|failed, _| args.node.is_none_or(|node| node == *failed));
@@ -87,12 +83,6 @@ pub(crate) async fn run(session: &Session, args: LostEvents) -> Result<(), Failu
         copies.retain(|copy| !is_doubtful(copy));
         if !args.discard_events {
             check_nothing_is_lost(node, &copies)?;
-            for copy in &copies {
-                compare::read_partition(&admin, copy).await.map_err(|error| {
-                    Failure::from(error)
-                        .context(&format!("checking that {} is redundant", location(copy)))
-                })?;
-            }
         }
         // A replica that conflicts with its partition is listed before it is set aside.
         copies.retain(|copy| args.directory.is_some() || copy.directory.starts_with("set-aside/"));

@@ -568,7 +568,7 @@ fn copy_is_kept_if_all_replicas_have_the_same_unnoticed_damage() {
     (0..3).for_each(|index| nodes.damage(index, "flipped"));
     nodes.restart(&[0, 1, 2], || ());
     let refused = nodes.run("cluster lost-events --delete --node 1 --timeout 2s");
-    assert!(stderr(&refused).contains("is redundant"), "{refused:?}");
+    assert!(stderr(&refused).contains("cannot be compared with its partition"), "{refused:?}");
 }
 
 #[test]

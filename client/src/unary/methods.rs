@@ -102,6 +102,7 @@ methods! {
     QueueService.Seek(QueueServiceSeekRequest) -> QueueServiceSeekResponse;
     QueueService.Skip(QueueServiceSkipRequest) -> QueueServiceSkipResponse;
     QueueService.Update(QueueServiceUpdateRequest) -> QueueServiceUpdateResponse;
+    RecoveryService.ListCandidates(ListRecoveryCandidatesRequest) -> ListRecoveryCandidatesResponse;
     RecoveryService.Recover(RecoveryServiceRecoverRequest) -> RecoveryServiceRecoverResponse;
     RecurringScheduleService.Declare(DeclareScheduleRequest) -> DeclareScheduleResponse;
     RegistryService.Deregister(RegistryServiceDeregisterRequest)
@@ -141,6 +142,7 @@ methods! {
         -> ShareGroupServiceListConfigsResponse;
     ShareGroupService.UpdateConfig(ShareGroupServiceUpdateConfigRequest)
         -> ShareGroupServiceUpdateConfigResponse;
+    SetAsideService.Compare(CompareSetAsideRequest) -> CompareSetAsideResponse;
     SetAsideService.Delete(DeleteSetAsideRequest) -> DeleteSetAsideResponse;
     SetAsideService.List(ListSetAsideRequest) -> ListSetAsideResponse;
     SetAsideService.Read(ReadSetAsideRequest) -> ReadSetAsideResponse;

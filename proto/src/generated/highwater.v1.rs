@@ -5175,6 +5175,33 @@ pub mod recovery_service_client {
                 .insert(GrpcMethod::new("highwater.v1.RecoveryService", "Recover"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the partitions that may need a recovery. Needs `see` on the cluster.
+        pub async fn list_candidates(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListRecoveryCandidatesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRecoveryCandidatesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.RecoveryService/ListCandidates",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.RecoveryService", "ListCandidates"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5198,6 +5225,16 @@ pub mod recovery_service_server {
             request: tonic::Request<super::RecoveryServiceRecoverRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RecoveryServiceRecoverResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Lists the partitions that may need a recovery. Needs `see` on the cluster.
+        async fn list_candidates(
+            &self,
+            request: tonic::Request<super::ListRecoveryCandidatesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRecoveryCandidatesResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -5310,6 +5347,52 @@ pub mod recovery_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RecoverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.RecoveryService/ListCandidates" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListCandidatesSvc<T: RecoveryService>(pub Arc<T>);
+                    impl<
+                        T: RecoveryService,
+                    > tonic::server::UnaryService<super::ListRecoveryCandidatesRequest>
+                    for ListCandidatesSvc<T> {
+                        type Response = super::ListRecoveryCandidatesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRecoveryCandidatesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RecoveryService>::list_candidates(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListCandidatesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10656,6 +10739,32 @@ pub mod set_aside_service_client {
                 .insert(GrpcMethod::new("highwater.v1.SetAsideService", "Read"));
             self.inner.unary(req, path, codec).await
         }
+        /// Compares a listed copy with its partition. A listing knows only where recoveries have changed the
+        /// partition, not which side the copy was on.
+        pub async fn compare(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompareSetAsideRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareSetAsideResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SetAsideService/Compare",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SetAsideService", "Compare"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Deletes copies that were set aside. It fails while a recovery may need one of them.
         pub async fn delete(
             &mut self,
@@ -10713,6 +10822,17 @@ pub mod set_aside_service_server {
             request: tonic::Request<super::ReadSetAsideRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReadSetAsideResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Compares a listed copy with its partition. A listing knows only where recoveries have changed the
+        /// partition, not which side the copy was on.
+        async fn compare(
+            &self,
+            request: tonic::Request<super::CompareSetAsideRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareSetAsideResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -10881,6 +11001,51 @@ pub mod set_aside_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SetAsideService/Compare" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareSvc<T: SetAsideService>(pub Arc<T>);
+                    impl<
+                        T: SetAsideService,
+                    > tonic::server::UnaryService<super::CompareSetAsideRequest>
+                    for CompareSvc<T> {
+                        type Response = super::CompareSetAsideResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompareSetAsideRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SetAsideService>::compare(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

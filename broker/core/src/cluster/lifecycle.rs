@@ -41,6 +41,7 @@ use super::readiness::Readiness;
 use super::recovery::claims::RecoveryClaims;
 use super::recovery::fences::Fences;
 use super::saved_message::SavedMessage;
+use super::segment_transfers::SegmentTransfers;
 use super::view::authorization_marker;
 use super::view::confirmation_state::{Confirmation, ConfirmationPolicy};
 use super::view::metadata_client::MetadataClient;
@@ -256,7 +257,7 @@ impl Node {
         let node = self.clone();
         tasks.spawn(async move { node.repairs().repair_loop().await });
         let node = self.clone();
-        tasks.spawn(async move { node.repairs().pull_loop(pulls).await });
+        tasks.spawn(async move { SegmentTransfers { node: &node }.pull_loop(pulls).await });
         tasks.spawn(self.clone().move_loop());
         tasks.spawn(self.clone().throttle_loop());
         tasks.spawn(self.clone().membership_controller_loop());

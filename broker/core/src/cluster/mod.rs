@@ -30,6 +30,7 @@ mod registry;
 pub mod released;
 mod remote_reads;
 mod saved_message;
+mod segment_transfers;
 mod settings;
 mod shutdown;
 #[cfg(test)]
@@ -70,6 +71,7 @@ pub use recovery::{Recovery, Repairs};
 pub use registry::check_service_name;
 #[expect(deprecated, reason = "names of the first release are still names")]
 pub use registry::{Lease, Registry, Service, ServiceInstances};
+pub use segment_transfers::SegmentTransfers;
 pub use settings::cluster_config;
 pub use settings::group_config;
 pub use settings::group_config::GroupConfig;

@@ -14,7 +14,6 @@ mod leaders;
 mod metadata;
 mod peers;
 mod planner;
-pub(super) mod pull;
 pub(super) mod readings;
 pub(super) mod repair;
 pub(super) mod replacement;
@@ -38,6 +37,7 @@ use self::planner::{Decision, Facts, Need};
 use self::salvage::SalvagePlan;
 use self::uploads::Uploads;
 use self::uploads::plan::RecoveryPlan;
+use super::membership::majority::voters_of;
 use super::node::Node;
 use super::out_of_service::OutOfService;
 use super::placement::desired_replicas;
@@ -142,6 +142,17 @@ impl Recovery<'_> {
             self.execute_recovery(&lost, &facts, &uploads, need, from, plan).await?;
         }
         Ok(facts::describe(facts, &uploads, plans))
+    }
+
+    /// Returns the groups that run on other nodes than the recovered metadata has assigned.
+    pub async fn misassigned(self) -> BTreeSet<GroupId> {
+        let mut groups = self.node.fetch_unconfirmed_members().await.groups;
+        let metadata = self.node.metadata();
+        groups.retain(|group, members| {
+            let partition = metadata.topics.partition(*group);
+            partition.is_some_and(|it| metadata.lacks_move(it, &voters_of(members)))
+        });
+        groups.into_keys().collect()
     }
 
     async fn execute_recovery(

@@ -60,6 +60,7 @@ pub(crate) use cleanup::compaction_policy::{
 };
 pub use cleanup::deletion::{Demands, RetentionSegment, deletable_to};
 pub use cleanup::retention::RetentionInputs;
+pub(crate) use cleanup::transfer::TransferProgress;
 #[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use engine::{
     Engine, EngineConfig, NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError,

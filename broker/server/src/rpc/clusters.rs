@@ -24,6 +24,8 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ClusterService/CheckHealth", context, check_health);
     calls.unary("/highwater.v1.ClusterService/Recover", context, recover);
     calls.unary("/highwater.v1.RecoveryService/Recover", context, recover_with_uploads);
+    calls.unary("/highwater.v1.RecoveryService/ListCandidates", context, list_candidates);
+    calls.unary("/highwater.v1.SetAsideService/Compare", context, compare_set_aside);
     calls.unary("/highwater.v1.SetAsideService/List", context, list_set_aside);
     calls.unary("/highwater.v1.SetAsideService/Read", context, read_set_aside);
     calls.unary("/highwater.v1.SetAsideService/Delete", context, delete_set_aside);
@@ -144,6 +146,22 @@ async fn recover(
     context.respond(
         context.service.cluster().recover(&caller_of(&request)?, request.into_inner()).await,
     )
+}
+
+async fn list_candidates(
+    context: ListenerContext,
+    request: Request<v1::ListRecoveryCandidatesRequest>,
+) -> Result<Response<v1::ListRecoveryCandidatesResponse>, Status> {
+    let caller = caller_of(&request)?;
+    context.respond(context.service.recovery().candidates(&caller, &request.get_ref().topic).await)
+}
+
+async fn compare_set_aside(
+    context: ListenerContext,
+    request: Request<v1::CompareSetAsideRequest>,
+) -> Result<Response<v1::CompareSetAsideResponse>, Status> {
+    let caller = caller_of(&request)?;
+    context.respond(context.service.recovery().compare(&caller, request.into_inner()).await)
 }
 
 async fn list_set_aside(

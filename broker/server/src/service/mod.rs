@@ -37,6 +37,7 @@ mod producers;
 mod pubsub;
 mod queues;
 mod quotas;
+mod recovery;
 mod remote;
 mod requests;
 mod round_robin;
@@ -134,6 +135,7 @@ pub(crate) use self::queues::{
 use self::quotas::QuotaService;
 pub(crate) use self::quotas::format_quota;
 pub(crate) use self::quotas::throttle::{QueuePosition, Throttle};
+use self::recovery::RecoveryService;
 use self::remote::RemoteService;
 use self::requests::RequestService;
 pub(crate) use self::requests::ask::RegisteredInstance;
@@ -225,6 +227,7 @@ pub(crate) struct Service {
     dry_run: Arc<DryRunService>,
     monitoring: Arc<MonitoringService>,
     inspection: Arc<InspectionService>,
+    recovery: Arc<RecoveryService>,
 }
 
 /// The node and its coordinators, without authorization. See [`Service::internals_for_node`].
@@ -343,6 +346,10 @@ impl Service {
 
     pub(crate) fn monitoring(&self) -> &Arc<MonitoringService> {
         &self.monitoring
+    }
+
+    pub(crate) fn recovery(&self) -> &Arc<RecoveryService> {
+        &self.recovery
     }
 
     pub(crate) fn inspection(&self) -> &Arc<InspectionService> {

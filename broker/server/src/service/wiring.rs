@@ -8,8 +8,8 @@ use super::{
     ConsumeService, CursorService, DeadLetterService, DryRunService, GroupService,
     InspectionService, Internals, MirrorService, MonitoringService, OffsetService,
     PartitionService, ProduceService, Provider, PubSubService, QueueService, QuotaService,
-    RemoteService, RequestService, ScheduleService, SchemaService, Service, ShareService,
-    TopicService, TransactionService,
+    RecoveryService, RemoteService, RequestService, ScheduleService, SchemaService, Service,
+    ShareService, TopicService, TransactionService,
 };
 use crate::traces::Traces;
 
@@ -71,6 +71,13 @@ impl Service {
             &mirrors,
             &remote,
         );
+        let recovery = Arc::new(RecoveryService {
+            node: shared.node.clone(),
+            authorizer: Arc::clone(&shared.authorizer),
+            partitions: Arc::clone(&partitions),
+            consume: Arc::clone(&consume),
+            remote: Arc::clone(&remote),
+        });
         let Shared { node, clock, tasks, metrics, config, read_limits, authorizer, .. } = shared;
         let internals = Internals {
             node,
@@ -116,6 +123,7 @@ impl Service {
             dry_run,
             monitoring,
             inspection,
+            recovery,
         }
     }
 }

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_client::recovery::{Copies, Lost, RecoveryPlan, UploadsChoice};
+use highwater_client::recovery::{
+    Candidates, Copies, Lost, RecoveryCandidate, RecoveryPlan, UploadsChoice,
+};
 use highwater_client::{Admin, ClusterInfo, Code};
 use serde_json::{Value, json};
 
@@ -44,17 +46,6 @@ struct Recovery {
     is_in_doubt: bool,
     /// Whether the broker has refused, perhaps because the partition is about to have a leader.
     is_rejected: bool,
-    /// Whether the partition has a leader, but runs on other nodes than assigned.
-    has_moved: bool,
-}
-
-/// A partition, with the signs that it may need a recovery.
-struct Candidate {
-    topic: String,
-    partition: u32,
-    is_available: bool,
-    /// Whether it has a quarantined replica, or cannot upload.
-    may_conflict: bool,
 }
 
 impl Recovery {
@@ -64,8 +55,7 @@ impl Recovery {
         let error = non_empty(&found.rejection).or(match chosen {
             Some(plan) => non_empty(&plan.obstacle),
             None if found.chosen_node_id != 0 => Some("another node has a more complete copy"),
-            None => non_empty(&found.obstacle)
-                .or(Some("the broker is too old to choose a copy: upgrade it")),
+            None => Some(&found.obstacle),
         });
         let (plan, error) = (chosen.cloned().unwrap_or_default(), error.map(str::to_owned));
         let is_rejected = !found.rejection.is_empty();
@@ -143,17 +133,15 @@ pub(crate) async fn run(
         let message = format!("--from: node {from} is not a live node of the cluster");
         return Err(Failure::usage(message));
     }
-    let blocked = &blocked_uploads(admin, topic.as_deref()).await;
-    let candidates = async || match &topic {
-        Some(topic) => Ok((candidates_in(session, admin, topic.clone(), blocked).await?, 0)),
-        None => candidates_in_cluster(session, admin, blocked).await,
+    let candidates = async || {
+        let listing = admin.recovery_candidates(topic.as_deref().unwrap_or_default());
+        session.with_timeout("looking for partitions to recover", listing).await
     };
-    let (mut recoveries, mut unlisted) = loop {
-        let (partitions, unlisted) = candidates().await?;
-        let recoveries = plan(session, admin, partitions, from, choice).await?;
+    let mut recoveries = loop {
+        let recoveries = plan(admin, candidates().await?.candidates, from, choice).await?;
         let have_all_responded = recoveries.iter().all(|it| silent_nodes(&it.found).is_empty());
         if have_all_responded || env::now() >= silent_until {
-            break (recoveries, unlisted);
+            break recoveries;
         }
         tokio::time::sleep(RETRY_BACKOFF).await;
     };
@@ -169,12 +157,9 @@ pub(crate) async fn run(
                     unfinished.for_each(|it| it.error = Some("the metadata group has lost its leader".into()));
                 }
             }
-            wait_for_leaders(admin, &recoveries).await;
         }
     }
-    if unlisted > 0 || recoveries.iter().any(|it| it.error.is_some()) {
-        unlisted = drop_serving(&mut recoveries, candidates).await?;
-    }
+    let unlisted = settle(&mut recoveries, candidates).await?;
     let silent = Vec::from_iter(cluster.nodes.iter().filter(|it| !it.alive).map(|it| it.id));
     if recoveries.is_empty() && !silent.is_empty() {
         notice(&format!(
@@ -188,9 +173,7 @@ pub(crate) async fn run(
     if failed + unlisted > 0 {
         let hint = match unlisted {
             0 => "the table says why; the command is safe to repeat",
-            _ => {
-                "repeat the command; if that does not help, do so as a user who may see all topics, including the internal ones"
-            }
+            _ => "repeat the command as a user who may see all topics",
         };
         let message = format!("cannot recover {}", count(failed + unlisted, "partition"));
         return Err(Failure::error(message).hint(hint));
@@ -208,27 +191,29 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Drops the failures of partitions that have a leader by now, and returns how many without one are
-/// still unlisted. It waits a little, because nodes learn of a new leader at different times.
-async fn drop_serving(
+/// Waits a little for elections, and drops the failures of partitions that have a leader by then.
+/// Returns how many partitions that the user may not see need a recovery.
+async fn settle(
     recoveries: &mut Vec<Recovery>,
-    candidates: impl AsyncFn() -> Result<(Vec<Candidate>, usize), Failure>,
+    candidates: impl AsyncFn() -> Result<Candidates, Failure>,
 ) -> Result<usize, Failure> {
     let (listed, deadline) = (recoveries.len(), env::now() + LEADER_WAIT);
     let unlisted = loop {
-        let (remaining, unlisted) = candidates().await?;
-        let down = remaining.iter().filter(|it| !it.is_available);
-        let down = BTreeSet::from_iter(down.map(|it| (it.topic.as_str(), it.partition)));
+        let Candidates { candidates, hidden_partitions } = candidates().await?;
+        let lost = candidates.iter().filter(|it| !it.needs_conflict);
+        let lost = BTreeSet::from_iter(lost.map(|it| (&it.topic, it.partition)));
+        let is_lost = |it: &Recovery| lost.contains(&(&it.topic, it.partition));
         recoveries.retain(|it| {
-            it.error.is_none()
-                || it.is_in_doubt
-                || it.has_moved
-                || it.plan.conflict_offset.is_some()
-                || down.contains(&(it.topic.as_str(), it.partition))
+            it.error.is_none() || it.is_in_doubt || it.plan.conflict_offset.is_some() || is_lost(it)
         });
-        let may_change = unlisted > 0 || recoveries.iter().any(|it| it.is_rejected);
-        if !may_change || env::now() >= deadline {
-            break unlisted;
+        let may_change = |it: &Recovery| it.is_rejected || (it.is_recovered && is_lost(it));
+        if (hidden_partitions == 0 && !recoveries.iter().any(may_change)) || env::now() >= deadline
+        {
+            let electing = recoveries.iter().filter(|it| it.is_recovered && is_lost(it));
+            electing.for_each(|it| {
+                notice(&format!("{}/{} is not available yet", it.topic, it.partition))
+            });
+            break hidden_partitions as usize;
         }
         tokio::time::sleep(RETRY_BACKOFF).await;
     };
@@ -326,77 +311,18 @@ async fn recover_metadata(
 }
 
 async fn plan(
-    session: &Session,
     admin: &Admin,
-    mut candidates: Vec<Candidate>,
+    candidates: Vec<RecoveryCandidate>,
     from: Option<u64>,
     choice: UploadsChoice,
 ) -> Result<Vec<Recovery>, Failure> {
-    let lacks_moves = metadata_lacks_moves(session, admin).await?;
-    candidates.retain(|it| !it.is_available || it.may_conflict || lacks_moves);
     let plans = stream::iter(candidates).map(|candidate| async move {
-        let Candidate { topic, partition, is_available, .. } = candidate;
+        let RecoveryCandidate { topic, partition, needs_conflict } = candidate;
         let found = list_copies(admin, Lost::Partition(&topic, partition), choice).await?;
-        let has_moved = is_available && lacks_moves && found.rejection.is_empty();
-        let is_needed = !is_available || has_moved || is_in_conflict(&found);
-        let recovery = Recovery { has_moved, ..Recovery::new(topic, partition, found, from) };
-        Ok::<_, Failure>(Vec::from_iter(is_needed.then_some(recovery)))
+        let is_needed = !needs_conflict || is_in_conflict(&found);
+        Ok(Vec::from_iter(is_needed.then(|| Recovery::new(topic, partition, found, from))))
     });
     plans.buffered(CONCURRENT_REQUESTS_MAX).try_concat().await
-}
-
-/// Whether a recovery of the metadata has lost a move. Such a partition keeps serving, and health
-/// lists only the first problems, so the broker must be asked about each partition.
-async fn metadata_lacks_moves(session: &Session, admin: &Admin) -> Result<bool, Failure> {
-    let report =
-        session.with_timeout("checking the cluster's health", admin.survey_health(false)).await?;
-    Ok(report.findings.iter().any(|it| it.kind == "partition_lost" && it.resource == "topic"))
-}
-
-/// Returns the partitions whose uploads fail, which a conflict with the object store may cause.
-async fn blocked_uploads(admin: &Admin, topic: Option<&str>) -> BTreeSet<(String, u32)> {
-    let warn =
-        |error: &_| notice(&format!("warning: uploads were not checked for conflicts: {error}"));
-    let status = admin.remote_status(topic).await.inspect_err(warn);
-    let failing = status.into_iter().flat_map(|it| it.partitions).filter(|it| it.error.is_some());
-    failing.map(|it| (it.topic, it.partition)).collect()
-}
-
-/// Returns the partitions of `topic`. Those in `blocked` cannot upload.
-async fn candidates_in(
-    session: &Session,
-    admin: &Admin,
-    topic: String,
-    blocked: &BTreeSet<(String, u32)>,
-) -> Result<Vec<Candidate>, Failure> {
-    let described =
-        session.with_timeout(&format!("describing '{topic}'"), admin.get_topic(&topic)).await?;
-    let candidates = described.partitions.iter().map(|it| {
-        let key = (topic.clone(), it.partition);
-        let may_conflict = !it.quarantined.is_empty() || blocked.contains(&key);
-        let is_available = it.leader.is_some() && it.offsets().is_some();
-        Candidate { topic: key.0, partition: key.1, is_available, may_conflict }
-    });
-    Ok(candidates.collect())
-}
-
-/// Also returns the number of unavailable partitions in topics that the user may not see.
-async fn candidates_in_cluster(
-    session: &Session,
-    admin: &Admin,
-    blocked: &BTreeSet<(String, u32)>,
-) -> Result<(Vec<Candidate>, usize), Failure> {
-    let count_leaderless = || async {
-        let health = session.with_timeout("checking the cluster's health", admin.health()).await?;
-        Ok::<_, Failure>(health.leaderless_partitions as usize)
-    };
-    let before = count_leaderless().await?;
-    let topics = session.with_timeout("listing topics", admin.list_topics(true)).await?;
-    let found =
-        stream::iter(topics).map(|topic| candidates_in(session, admin, topic.name, blocked));
-    let found: Vec<_> = found.buffered(CONCURRENT_REQUESTS_MAX).try_concat().await?;
-    let listed = found.iter().filter(|it| !it.is_available).count();
-    Ok((found, before.min(count_leaderless().await?).saturating_sub(listed)))
 }
 
 async fn execute(admin: &Admin, recoveries: &mut [Recovery], choice: UploadsChoice) {
@@ -407,19 +333,6 @@ async fn execute(admin: &Admin, recoveries: &mut [Recovery], choice: UploadsChoi
         let due = stream::iter(recoveries.iter_mut().filter(is_due));
         due.for_each_concurrent(CONCURRENT_REQUESTS_MAX, |it| it.execute(admin, choice)).await;
     }
-}
-
-/// Waits for the elections in the topics that were recovered completely, so that they are usable
-/// when the command exits.
-async fn wait_for_leaders(admin: &Admin, recoveries: &[Recovery]) {
-    let topics = recoveries.chunk_by(|a, b| a.topic == b.topic);
-    stream::iter(topics.filter(|all| all.iter().all(|it| it.is_recovered)))
-        .for_each_concurrent(CONCURRENT_REQUESTS_MAX, |all| async move {
-            if let Err(error) = admin.get_complete_topic(&all[0].topic).await {
-                notice(&format!("'{}' is not available yet: {error}", all[0].topic));
-            }
-        })
-        .await;
 }
 
 /// Returns the confirmation prompt, or `None` if there is nothing to do.
@@ -437,7 +350,7 @@ fn describe(recoveries: &[Recovery]) -> Option<String> {
     let empty = clause(|it| it.end_offset == 0, ", which is empty for", " of them");
     let mut uploads = clause(|it| it.continues_uploads, ", with the object store for", "");
     let has_only_caveat = |it: &RecoveryPlan| !it.caveat.is_empty() && it.warnings.is_empty();
-    let caveat = clause(has_only_caveat, ";", " may lack acknowledged events");
+    let caveat = clause(has_only_caveat, ";", " of them may lack acknowledged events");
     let mut described =
         planned().filter(|it| !it.plan.warnings.is_empty() || it.alternative().is_some());
     for recovery @ Recovery { topic, partition, plan, .. } in described.by_ref().take(DESCRIBED_MAX)

@@ -46,6 +46,21 @@ impl BatchView {
         &self.bytes
     }
 
+    /// Whether both batches encode the same records at the same offsets, whatever their producers,
+    /// transactions and leader epochs.
+    pub fn has_same_records(&self, other: &Self) -> bool {
+        let essential = |batch: &Self| BatchHeader {
+            leader_epoch: -1,
+            crc: 0,
+            producer_id: -1,
+            producer_epoch: -1,
+            base_sequence: -1,
+            ..batch.header.with_transactional(false)
+        };
+        essential(self) == essential(other)
+            && self.bytes[HEADER_BYTES..] == other.bytes[HEADER_BYTES..]
+    }
+
     /// Returns an iterator over the records, decompressing them first if necessary.
     ///
     /// # Errors

@@ -2998,6 +2998,36 @@ pub mod group_service_client {
         }
     }
 }
+/// Selects partitions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRecoveryCandidatesRequest {
+    /// A topic's name; empty for all topics.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+}
+/// The partitions that may need a recovery.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRecoveryCandidatesResponse {
+    /// Those that the caller may see, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub candidates: ::prost::alloc::vec::Vec<RecoveryCandidate>,
+    /// How many others need a recovery.
+    #[prost(uint32, tag = "2")]
+    pub hidden_partitions: u32,
+}
+/// A partition that has no leader, runs on other nodes than assigned, or may be in conflict.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoveryCandidate {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// It serves, and needs a recovery only if its copies turn out to conflict.
+    #[prost(bool, tag = "3")]
+    pub needs_conflict: bool,
+}
 /// Lists the surviving copies of a Raft group, or recovers it.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5268,6 +5298,24 @@ pub struct ReadSetAsideResponse {
     /// The offsets in this part that are damaged, and so have no batch.
     #[prost(message, repeated, tag = "3")]
     pub damaged: ::prost::alloc::vec::Vec<LostOffsets>,
+}
+/// Names the copy to compare.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareSetAsideRequest {
+    /// The copy, as listed.
+    #[prost(message, optional, tag = "1")]
+    pub copy: ::core::option::Option<SetAsideCopy>,
+    /// Compares all its events, and not only the last ones. The partition's replicas may all have the
+    /// same damage, which no node notices until it reads there.
+    #[prost(bool, tag = "2")]
+    pub reads_all: bool,
+}
+/// The result of a comparison.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareSetAsideResponse {
+    /// The copy, with its exact `lost_offset`, or with an `error`.
+    #[prost(message, optional, tag = "1")]
+    pub copy: ::core::option::Option<SetAsideCopy>,
 }
 /// Selects the copies to delete.
 #[non_exhaustive]

@@ -36,6 +36,15 @@ pub struct CompactedSegment {
     pub max_timestamp_ms: i64,
 }
 
+impl CompactedSegment {
+    /// Interpolates the offset at `byte`. Unlike a byte count, it keeps its meaning when compaction
+    /// replaces files.
+    pub fn position_at(&self, byte: u64) -> f64 {
+        let offsets = (self.end_offset - self.base_offset) as f64;
+        self.base_offset as f64 + offsets * (byte as f64 / self.bytes as f64)
+    }
+}
+
 /// The list of a compacted part's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompactedManifest {

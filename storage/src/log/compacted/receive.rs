@@ -74,6 +74,16 @@ impl CompactedReceiver {
         Some(FileRange { file: info.file, from, bytes: info.bytes - from })
     }
 
+    /// Returns the [position](CompactedSegment::position_at) after `bytes` more of the wanted range.
+    pub fn position_after(&self, bytes: u64) -> f64 {
+        match self.wanted() {
+            Some(wanted) => {
+                self.remote.segments[self.local.segments.len()].position_at(wanted.from + bytes)
+            }
+            None => self.remote.end.next_offset as f64,
+        }
+    }
+
     /// Writes `data`, which must be the range from `wanted` or a prefix of it. After an error the
     /// transfer cannot continue.
     pub fn take(&mut self, data: &[u8]) -> Result<(), StorageError> {

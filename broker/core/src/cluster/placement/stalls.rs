@@ -6,6 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::cluster::GroupId;
+use crate::replica::TransferProgress;
 
 /// A move has stalled once nothing has been copied for this long.
 pub(crate) const STALLED_AFTER: Duration = Duration::from_secs(30);
@@ -18,8 +19,8 @@ pub(super) type Mark = (u64, Vec<(u64, Option<u64>)>);
 struct Watch {
     mark: Mark,
     advanced_at: Duration,
-    /// How far a transfer of compacted segments has come under this mark, in bytes.
-    copied_to: u64,
+    /// How far a transfer of compacted segments has come under this mark.
+    copied_to: TransferProgress,
     error: Option<String>,
 }
 
@@ -32,14 +33,14 @@ impl MoveWatches {
     pub(super) fn observe(&self, group: GroupId, mark: Mark, now: Duration) -> bool {
         let mut watches = self.0.lock();
         if watches.get(&group).is_none_or(|it| it.mark != mark) {
-            watches.insert(group, Watch { mark, advanced_at: now, copied_to: 0, error: None });
+            let copied_to = TransferProgress::default();
+            watches.insert(group, Watch { mark, advanced_at: now, copied_to, error: None });
         }
         now >= watches[&group].advanced_at + STALLED_AFTER
     }
 
-    /// Records a transfer of compacted segments, which the Raft log does not show. Repeated bytes are
-    /// not progress.
-    pub(crate) fn record_copy(&self, group: GroupId, copied_to: u64, now: Duration) {
+    /// Records a transfer of compacted segments, which the Raft log does not show.
+    pub(crate) fn record_copy(&self, group: GroupId, copied_to: TransferProgress, now: Duration) {
         if let Some(watch) =
             self.0.lock().get_mut(&group).filter(|watch| copied_to > watch.copied_to)
         {
@@ -79,8 +80,9 @@ mod tests {
         let (watches, at) = (MoveWatches::default(), Duration::from_secs);
         let mark = |index| (1, vec![(4, Some(index))]);
         assert!(!watches.observe(7, mark(5), at(0)) && !watches.observe(7, mark(6), at(29)));
-        watches.record_copy(7, 100, at(40));
-        watches.record_copy(7, 100, at(60));
+        let copied_to = TransferProgress { setbacks: 0, position: 100.0 };
+        watches.record_copy(7, copied_to, at(40));
+        watches.record_copy(7, copied_to, at(60));
         watches.record_error(7, "refused".into());
         assert!(!watches.observe(7, mark(6), at(69)) && watches.observe(7, mark(6), at(70)));
         assert_eq!(watches.stalled(at(70)), [(7, 1, "refused".to_owned())]);

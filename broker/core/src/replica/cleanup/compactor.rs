@@ -210,12 +210,12 @@ impl Compactor<'_> {
     }
 
     fn yields_to_transfer(&self, replica: &PartitionHandle, triggers: CompactionTriggers) -> bool {
-        let transfer = replica.shared.transfer.lock();
+        let (transfer, now) = (replica.shared.transfer.lock(), self.config.clock.monotonic());
         // A trim replaces only the first file, but cancelled schedules may be in all of them.
         let is_urgent = triggers.erases
-            || (triggers.gain_min == Some(GainMin::AnyRecord) && transfer.outpaces_passes())
+            || (triggers.gain_min == Some(GainMin::AnyRecord) && transfer.has_outpaced_passes(now))
             || self.config.disk.is_nearly_full();
-        transfer.is_running(self.config.clock.monotonic()) && !is_urgent
+        transfer.is_running(now) && !is_urgent
     }
 
     /// Returns the offset at which a pass must stop, or `None` if that is unknown or its settings are

@@ -16,7 +16,7 @@ use super::copy_guard::CopyGuard;
 use super::node_methods::Method;
 use super::sender::{Sender, check_node};
 use super::{node_methods, probe};
-use crate::cluster::{Node, SetAsideCopies, was_removed};
+use crate::cluster::{Node, SegmentTransfers, SetAsideCopies, was_removed};
 use crate::error::BrokerError;
 use crate::net::InFlight;
 use crate::rpc::calls::Calls;
@@ -144,7 +144,7 @@ impl NodeService {
         });
         members.serve(node_methods::read_compacted(), |this, request| async move {
             let node = this.node().clone();
-            let read = move || node.repairs().read_compacted(&request);
+            let read = move || SegmentTransfers { node: &node }.read_compacted(&request);
             run_blocking(&this.service().tasks, "reading compacted segments", read).await
         });
         members.serve(node_methods::get_partitions(), Self::get_partitions);

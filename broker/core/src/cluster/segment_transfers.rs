@@ -14,8 +14,8 @@ use highwater_wire::internal::{ReadCompactedRequest, ReadCompactedResponse};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::Repairs;
-use crate::cluster::{GroupId, NodeId};
+use super::node::Node;
+use super::{GroupId, NodeId};
 use crate::error::BrokerError;
 use crate::replica::SegmentTransfer;
 
@@ -30,11 +30,26 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Default)]
 struct Transfers {
     running: AtomicUsize,
-    /// Each with the monotonic time at which its files are removed.
-    interrupted: Mutex<HashMap<GroupId, (CompactedReceiver, Duration)>>,
+    interrupted: Mutex<HashMap<GroupId, Interrupted>>,
 }
 
-impl Repairs<'_> {
+struct Interrupted {
+    receiver: CompactedReceiver,
+    from_node: NodeId,
+    /// The position up to which this node has had the partition's data.
+    paced_to: f64,
+    /// The monotonic time at which its files are removed.
+    expires_at: Duration,
+}
+
+/// One node's part in the transfers, as a sender and as a receiver.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct SegmentTransfers<'a> {
+    pub node: &'a Node,
+}
+
+impl SegmentTransfers<'_> {
     /// Runs requested transfers until the node stops.
     pub(crate) async fn pull_loop(self, mut requests: mpsc::UnboundedReceiver<SegmentTransfer>) {
         let transfers = &Transfers::default();
@@ -48,8 +63,9 @@ impl Repairs<'_> {
         loop {
             tokio::time::sleep(EXPIRY_INTERVAL).await;
             let now = self.node.inner.deps.clock.monotonic();
-            let expired =
-                Vec::from_iter(transfers.interrupted.lock().extract_if(|_, it| it.1 <= now));
+            let expired = Vec::from_iter(
+                transfers.interrupted.lock().extract_if(|_, it| it.expires_at <= now),
+            );
             if !expired.is_empty() {
                 self.node.run_blocking(|| drop(expired)).await;
             }
@@ -74,8 +90,15 @@ impl Repairs<'_> {
         let address = self.node.other_nodes().remove(&from_node).ok_or_else(unknown)?;
         let listed = Vec::from_iter(receiver.manifest().segments.iter().map(|it| it.file));
         let interrupted = transfers.interrupted.lock().remove(&group_id);
-        if let Some((interrupted, _)) = interrupted {
-            receiver = self.node.run_blocking(|| receiver.resume(interrupted)).await;
+        // What compaction makes a replica fetch again is not throttled, or erasures would have to wait
+        // for as long as the copy has taken so far.
+        let local = self.node.replica(group_id);
+        let mut paced_to = local.map_or(0, |it| it.shared.reader.log.next_offset()) as f64;
+        if let Some(interrupted) = interrupted {
+            if interrupted.from_node == from_node {
+                paced_to = paced_to.max(interrupted.paced_to);
+            }
+            receiver = self.node.run_blocking(|| receiver.resume(interrupted.receiver)).await;
         }
         while let Some(wanted) = receiver.wanted() {
             let request = ReadCompactedRequest {
@@ -84,8 +107,12 @@ impl Repairs<'_> {
                 from: wanted.from,
                 bytes_max: wanted.bytes.min(CHUNK_BYTES),
             };
-            let running = || transfers.running.load(Ordering::Relaxed);
-            self.node.pace_transfer(group_id, from_node, request.bytes_max, running).await;
+            let position = receiver.position_after(request.bytes_max);
+            if position > paced_to {
+                let running = || transfers.running.load(Ordering::Relaxed);
+                self.node.pace_transfer(group_id, from_node, request.bytes_max, running).await;
+                paced_to = position;
+            }
             let why = match self.node.inner.deps.calls.read_compacted(&address, request).await {
                 Ok(ReadCompactedResponse { data, files })
                     if files.is_empty() || files.starts_with(&listed) =>
@@ -97,8 +124,9 @@ impl Repairs<'_> {
                 Ok(_) => "a file may have events that the sender has erased".to_owned(),
                 Err(error) => error.to_string(),
             };
-            let until = self.node.inner.deps.clock.monotonic() + RESUME_WAIT;
-            transfers.interrupted.lock().insert(group_id, (receiver, until));
+            let expires_at = self.node.inner.deps.clock.monotonic() + RESUME_WAIT;
+            let interrupted = Interrupted { receiver, from_node, paced_to, expires_at };
+            transfers.interrupted.lock().insert(group_id, interrupted);
             return Err(why);
         }
         self.node.run_blocking(|| receiver.finish()).await.map_err(|error| error.to_string())
@@ -118,14 +146,14 @@ impl Repairs<'_> {
         let replaced_error =
             || not_ready(format!("file {} of group {group} was replaced", request.file));
         let data = data.ok_or_else(replaced_error)?;
-        let (now, served) =
-            (self.node.inner.deps.clock.monotonic(), request.from + data.len() as u64);
         let segments =
             handle.shared.reader.compacted.manifest().map_or(Vec::new(), |it| it.segments);
-        let finished = segments.iter().find(|it| (it.file, it.bytes) == (request.file, served));
-        handle.shared.transfer.lock().record_request(now, finished.map(|it| it.end_offset));
-        let earlier = segments.iter().take_while(|it| it.file != request.file).map(|it| it.bytes);
-        self.node.inner.moves.record_copy(group, earlier.sum::<u64>() + served, now);
+        if let Some(segment) = segments.iter().find(|it| it.file == request.file) {
+            let position = segment.position_at(request.from + data.len() as u64);
+            let mut transfer = handle.shared.transfer.lock();
+            let now = self.node.inner.deps.clock.monotonic();
+            self.node.inner.moves.record_copy(group, transfer.record_request(now, position), now);
+        }
         Ok(ReadCompactedResponse { data, files: segments.iter().map(|it| it.file).collect() })
     }
 }

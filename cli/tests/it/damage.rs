@@ -283,6 +283,41 @@ fn split_and_recover(nodes: &Nodes, first: impl FnOnce(), second: impl FnOnce())
 }
 
 #[test]
+fn transaction_that_only_a_lost_replica_has_committed_is_among_the_lost_events() {
+    let nodes = Nodes::start(3);
+    nodes.run_ok("topic create orders -p1");
+    let client = nodes
+        .runtime
+        .block_on(highwater_client::Client::connect(&nodes.cluster.servers()))
+        .unwrap();
+    let transaction = nodes.runtime.block_on(async {
+        let builder = client.transaction("writer").timeout(std::time::Duration::from_hours(1));
+        let transaction = builder.begin().await.unwrap();
+        transaction.send("orders", "committed").await.unwrap().await.unwrap();
+        transaction
+    });
+    nodes.produce("produce orders", "kept\n");
+    nodes.run_ok("cluster health --wait");
+    nodes.kill(&[2]);
+    nodes.runtime.block_on(transaction.commit()).unwrap();
+    nodes.produce("produce orders", "after\n");
+    nodes.until_output("consume orders", "after");
+    nodes.kill(&[0, 1]);
+    nodes.restart(&[2], || {
+        nodes.runtime.block_on(until("the recovery", || async {
+            nodes.run("cluster recover --metadata --from 3").status.success()
+        }));
+        nodes.run_ok("cluster recover --all");
+    });
+    nodes.restart(&[0, 1], || ());
+    nodes.run_ok("cluster health --wait");
+    nodes.until_output("consume orders", "kept");
+    assert_eq!(nodes.run_ok("consume orders"), "kept\n");
+    let printed = nodes.run("cluster lost-events orders -p0");
+    assert_eq!(printed_values(&printed), ["committed", "after"], "{printed:?}");
+}
+
+#[test]
 fn both_sides_of_a_conflict_end_up_in_the_topic() {
     let nodes = Nodes::start(3);
     nodes.run_ok("topic create orders -p1");

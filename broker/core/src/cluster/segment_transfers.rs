@@ -101,18 +101,16 @@ impl SegmentTransfers<'_> {
             receiver = self.node.run_blocking(|| receiver.resume(interrupted.receiver)).await;
         }
         while let Some(wanted) = receiver.wanted() {
-            let request = ReadCompactedRequest {
-                group_id,
-                file: wanted.file,
-                from: wanted.from,
-                bytes_max: wanted.bytes.min(CHUNK_BYTES),
+            let bytes_max = match receiver.bytes_before(paced_to).min(CHUNK_BYTES) {
+                0 => {
+                    let running = transfers.running.load(Ordering::Relaxed);
+                    let bytes = wanted.bytes.min(CHUNK_BYTES);
+                    self.node.pace_transfer(group_id, from_node, bytes, running).await
+                }
+                repeated => repeated,
             };
-            let position = receiver.position_after(request.bytes_max);
-            if position > paced_to {
-                let running = || transfers.running.load(Ordering::Relaxed);
-                self.node.pace_transfer(group_id, from_node, request.bytes_max, running).await;
-                paced_to = position;
-            }
+            let request =
+                ReadCompactedRequest { group_id, file: wanted.file, from: wanted.from, bytes_max };
             let why = match self.node.inner.deps.calls.read_compacted(&address, request).await {
                 Ok(ReadCompactedResponse { data, files })
                     if files.is_empty() || files.starts_with(&listed) =>
@@ -125,6 +123,7 @@ impl SegmentTransfers<'_> {
                 Err(error) => error.to_string(),
             };
             let expires_at = self.node.inner.deps.clock.monotonic() + RESUME_WAIT;
+            let paced_to = paced_to.max(receiver.position());
             let interrupted = Interrupted { receiver, from_node, paced_to, expires_at };
             transfers.interrupted.lock().insert(group_id, interrupted);
             return Err(why);

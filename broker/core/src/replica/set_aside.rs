@@ -149,6 +149,28 @@ impl Engine {
         Ok(false)
     }
 
+    /// Returns the first offset whose outcome depends on a copy's entries from `offset` on. It is
+    /// lower if they commit an earlier transaction. Blocks.
+    pub(crate) fn first_decided_from(
+        &self,
+        copy: &RetiredCopy,
+        offset: u64,
+    ) -> Result<u64, StorageError> {
+        let mut first = offset;
+        self.walk_copy(&self.inner.config.dir.join(&copy.directory), offset, |piece, _| {
+            if let Piece::Entry(entry) = piece
+                && entry.end_offset() > offset
+                && let Ok(Some(MarkerEntry { marker, first_offset: Some(start), .. })) =
+                    MarkerEntry::of(&entry)
+                && marker.outcome == Outcome::Commit
+            {
+                first = first.min(start);
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(first)
+    }
+
     /// Reads a copy's committed batches that end after offset `from`. Blocks.
     pub(crate) fn read_retired(&self, copy: &RetiredCopy, from: u64) -> Result<Page, StorageError> {
         let dir: &Path = &self.inner.config.dir.join(&copy.directory);

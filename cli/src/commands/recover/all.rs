@@ -168,7 +168,7 @@ pub(crate) async fn run(
         ));
     }
     let data = Value::from_iter(recoveries.iter().map(Recovery::to_json));
-    output::show(session.format(), &data, |_| recovery_table(&recoveries))?;
+    output::show(session.format(), &data, |_| recovery_table(&recoveries, unlisted))?;
     let failed = recoveries.iter().filter(|it| it.error.is_some()).count();
     if failed + unlisted > 0 {
         let hint = match unlisted {
@@ -370,8 +370,8 @@ fn describe(recoveries: &[Recovery]) -> Option<String> {
     })
 }
 
-fn recovery_table(recoveries: &[Recovery]) -> String {
-    if recoveries.is_empty() {
+fn recovery_table(recoveries: &[Recovery], unlisted: usize) -> String {
+    if recoveries.is_empty() && unlisted == 0 {
         return "found no partition without a leader or in conflict\n".to_owned();
     }
     let rows = recoveries.iter().map(|it| {

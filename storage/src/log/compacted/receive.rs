@@ -74,14 +74,19 @@ impl CompactedReceiver {
         Some(FileRange { file: info.file, from, bytes: info.bytes - from })
     }
 
-    /// Returns the [position](CompactedSegment::position_at) after `bytes` more of the wanted range.
-    pub fn position_after(&self, bytes: u64) -> f64 {
-        match self.wanted() {
-            Some(wanted) => {
-                self.remote.segments[self.local.segments.len()].position_at(wanted.from + bytes)
-            }
-            None => self.remote.end.next_offset as f64,
-        }
+    /// Returns the [position](CompactedSegment::position_at) of the wanted range.
+    pub fn position(&self) -> f64 {
+        let segment = self.remote.segments.get(self.local.segments.len()).zip(self.wanted());
+        segment
+            .map_or(self.remote.end.next_offset as f64, |(it, wanted)| it.position_at(wanted.from))
+    }
+
+    /// Returns how many bytes of the wanted range lie before `position`.
+    pub fn bytes_before(&self, position: f64) -> u64 {
+        let Some(wanted) = self.wanted() else { return 0 };
+        let (start, end) =
+            (self.position(), self.remote.segments[self.local.segments.len()].end_offset);
+        (wanted.bytes as f64 * ((position - start) / (end as f64 - start)).clamp(0.0, 1.0)) as u64
     }
 
     /// Writes `data`, which must be the range from `wanted` or a prefix of it. After an error the

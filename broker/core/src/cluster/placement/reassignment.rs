@@ -118,6 +118,9 @@ impl Node {
             interval = POLL_INTERVAL.min(interval + interval / 4);
             if clock.monotonic() >= observe_at {
                 observe_at = clock.monotonic() + OBSERVE_INTERVAL;
+                if self.inner.shaper.holds_new_entries(group) {
+                    watches.forget(group);
+                }
                 // A stalled move lets the next one have its slot.
                 if watches.observe(group, self.move_mark(group).await, clock.monotonic()) {
                     return group;

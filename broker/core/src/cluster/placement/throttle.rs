@@ -131,23 +131,21 @@ impl Node {
         plan
     }
 
-    /// Waits for as long as fetching `bytes` of compacted segments from a node takes at the
-    /// throttled rate, which is shared by the number of `transfers`.
+    /// Waits until some of `bytes` of compacted segments may be fetched from a node, and returns how
+    /// many. The `transfers` share the rate. It waits at most a second, so that the sender sees the
+    /// transfer advance, and a new rate applies at once.
     pub(crate) async fn pace_transfer(
         &self,
         group: GroupId,
         from: NodeId,
         bytes: u64,
-        transfers: impl Fn() -> usize,
-    ) {
-        let mut unpaid = u128::from(bytes) * 1_000;
-        // The rate is read again after each interval, because an operator may raise it.
-        while let Some(rate) = self.transfer_rate(group, from).filter(|_| unpaid > 0) {
-            let share = u128::from(rate).div_ceil(transfers().max(1) as u128);
-            let millis = unpaid.div_ceil(share.max(1)).min(RELEASE_INTERVAL.as_millis());
-            tokio::time::sleep(Duration::from_millis(u64::try_from(millis).unwrap_or(0))).await;
-            unpaid = unpaid.saturating_sub(share * millis);
-        }
+        transfers: usize,
+    ) -> u64 {
+        let Some(rate) = self.transfer_rate(group, from) else { return bytes };
+        let share = (rate / transfers as u64).max(1);
+        let bytes = bytes.min(share);
+        tokio::time::sleep(Duration::from_secs_f64(bytes as f64 / share as f64)).await;
+        bytes
     }
 
     fn transfer_rate(&self, group: GroupId, from: NodeId) -> Option<u64> {

@@ -265,7 +265,8 @@ fn add_offsets(
             {
                 (truncated, described.has_unknown_gaps) = (None, true);
             }
-            state.conflict.map(|conflict| conflict.offset).or(truncated)
+            let changed_from = state.conflict.map(|conflict| conflict.offset).or(truncated);
+            changed_from.map(|offset| node.engine().first_decided_from(copy, offset)).transpose()?
         }
     };
     let has_events = |offset: &u64| end.is_none_or(|(_, end_offset)| *offset < end_offset);

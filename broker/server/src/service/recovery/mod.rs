@@ -74,14 +74,8 @@ impl RecoveryService {
         self.authorizer.authorize_on_cluster(principal).await?;
         self.authorizer.authorize(principal, Right::Admin, Resource::Cluster)?;
         let mut copy = request.copy.unwrap_or_default();
-        match self.lost_offset(&copy, request.reads_all).await {
-            Ok(lost_offset) => {
-                // Damage may hide later events.
-                copy.has_unknown_gaps |=
-                    copy.end_offset.is_none() && lost_offset != copy.lost_offset;
-                copy.lost_offset = lost_offset;
-            }
-            Err(error) => copy.error = format!("it cannot be compared with its partition: {error}"),
+        if let Err(error) = self.find_losses(&mut copy, request.reads_all).await {
+            copy.error = format!("it cannot be compared with its partition: {error}");
         }
         Ok(v1::CompareSetAsideResponse { copy: Some(copy) })
     }

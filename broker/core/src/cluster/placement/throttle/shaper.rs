@@ -55,10 +55,16 @@ struct ShaperState {
     /// The held messages of all replicas with their destinations, oldest first.
     held: VecDeque<(NodeId, GroupMessage)>,
     held_counts: BTreeMap<FlowId, usize>,
+    /// The highest log index after which entries were sent to each replica.
+    sent_after: BTreeMap<FlowId, u64>,
 }
 
 fn flow_of(message: &GroupMessage) -> FlowId {
     (message.group_id, message.message.as_ref().map_or(0, |it| it.to))
+}
+
+fn index_of(message: &GroupMessage) -> u64 {
+    message.message.as_ref().map_or(0, |it| it.index)
 }
 
 /// Returns the bytes of a message's entries; `None` if it carries neither entries nor a snapshot.
@@ -78,6 +84,16 @@ impl Shaper {
         }
     }
 
+    /// Whether the next message to one of a group's replicas only waits for its throttle, and repeats
+    /// nothing.
+    pub(crate) fn holds_new_entries(&self, group: GroupId) -> bool {
+        let state = self.state.lock();
+        state.held_counts.range((group, 0)..=(group, ReplicaId::MAX)).any(|(flow, _)| {
+            let next = state.held.iter().find(|(_, message)| flow_of(message) == *flow);
+            next.map(|(_, message)| index_of(message)) > state.sent_after.get(flow).copied()
+        })
+    }
+
     /// Adopts `plan`, and sends the held messages that it allows at the monotonic time `now`.
     pub(super) fn release(
         &self,
@@ -86,6 +102,7 @@ impl Shaper {
         mut send: impl FnMut(NodeId, GroupMessage),
     ) {
         let mut state = self.state.lock();
+        state.sent_after.retain(|flow, _| plan.flows.contains_key(flow));
         state.flows = plan.flows;
         state.refill(&plan.rates, now);
         state.credit_growth(plan.sizes);
@@ -149,6 +166,8 @@ impl ShaperState {
             for limit in limits {
                 self.balances.entry(*limit).and_modify(|it| *it -= bytes as i128 * 1_000);
             }
+            let sent_after = self.sent_after.entry(flow).or_default();
+            *sent_after = index_of(&message).max(*sent_after);
             return Some(message);
         }
         if held < HELD_MAX {
@@ -177,6 +196,18 @@ mod tests {
         let mut batch = PeerBatch { messages, ..PeerBatch::default() };
         shaper.hold_back(NODE, &mut batch);
         !batch.messages.is_empty()
+    }
+
+    #[test]
+    fn only_entries_that_were_never_sent_count_as_waiting_for_the_throttle() {
+        for (index, is_new) in [(2, true), (1, false)] {
+            let (shaper, rates) = (Shaper::default(), [(Limit::Sending, 1_000)]);
+            release(&shaper, &rates, 0);
+            release(&shaper, &rates, 100);
+            assert!(offer(&shaper, THROTTLED, 1, 1 << 20) && !shaper.holds_new_entries(1));
+            assert!(!offer(&shaper, THROTTLED, index, 1 << 20));
+            assert_eq!((shaper.holds_new_entries(1), shaper.holds_new_entries(2)), (is_new, false));
+        }
     }
 
     /// Returns the indexes of the messages that are released under these rates.

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use highwater_client::{Client, Transaction};
 use highwater_remote::MemoryStore;
 use highwater_testing::until;
 use serde_json::{Value, json};
@@ -282,20 +283,22 @@ fn split_and_recover(nodes: &Nodes, first: impl FnOnce(), second: impl FnOnce())
     nodes.run_ok("cluster health --wait");
 }
 
+/// Publishes a value to "orders" in a transaction that stays open.
+fn begin_transaction(nodes: &Nodes, value: &'static str) -> Transaction {
+    nodes.runtime.block_on(async {
+        let client = Client::connect(&nodes.cluster.servers()).await.unwrap();
+        let builder = client.transaction("writer").timeout(std::time::Duration::from_hours(1));
+        let transaction = builder.begin().await.unwrap();
+        transaction.send("orders", value).await.unwrap().await.unwrap();
+        transaction
+    })
+}
+
 #[test]
 fn transaction_that_only_a_lost_replica_has_committed_is_among_the_lost_events() {
     let nodes = Nodes::start(3);
     nodes.run_ok("topic create orders -p1");
-    let client = nodes
-        .runtime
-        .block_on(highwater_client::Client::connect(&nodes.cluster.servers()))
-        .unwrap();
-    let transaction = nodes.runtime.block_on(async {
-        let builder = client.transaction("writer").timeout(std::time::Duration::from_hours(1));
-        let transaction = builder.begin().await.unwrap();
-        transaction.send("orders", "committed").await.unwrap().await.unwrap();
-        transaction
-    });
+    let transaction = begin_transaction(&nodes, "committed");
     nodes.produce("produce orders", "kept\n");
     nodes.run_ok("cluster health --wait");
     nodes.kill(&[2]);
@@ -315,6 +318,22 @@ fn transaction_that_only_a_lost_replica_has_committed_is_among_the_lost_events()
     assert_eq!(nodes.run_ok("consume orders"), "kept\n");
     let printed = nodes.run("cluster lost-events orders -p0");
     assert_eq!(printed_values(&printed), ["committed", "after"], "{printed:?}");
+}
+
+#[test]
+fn events_behind_an_open_transaction_are_not_called_lost() {
+    let nodes = Nodes::start(1);
+    nodes.run_ok("topic create orders -p1");
+    let _open = begin_transaction(&nodes, "undecided");
+    nodes.produce("produce orders", "held\n");
+    nodes.kill(&[0]);
+    nodes.set_copy_aside(0);
+    nodes.restart(&[0], || ());
+    let printed = nodes.run("cluster lost-events orders -p0");
+    assert!(
+        printed.stdout.is_empty() && stderr(&printed).contains("an open transaction"),
+        "{printed:?}"
+    );
 }
 
 #[test]

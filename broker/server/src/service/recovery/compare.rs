@@ -10,6 +10,7 @@ use super::RecoveryService;
 use crate::cluster::SetAsideCopies;
 use crate::error::BrokerError;
 use crate::service::error::CallError;
+use crate::service::isolation::Isolation;
 
 /// What readers of the partition get at the offsets of a copy's batch.
 enum Counterpart {
@@ -20,6 +21,8 @@ enum Counterpart {
     Absent,
     /// Nothing before this offset.
     DeletedTo(i64),
+    /// Nothing yet, because a transaction is open.
+    HeldBack,
 }
 
 impl RecoveryService {
@@ -76,6 +79,11 @@ impl RecoveryService {
                         (next, may_restart) = (Some(0), false);
                         continue 'pages;
                     }
+                    Ok(Counterpart::HeldBack) => {
+                        let why =
+                            "an open transaction holds its readers back; retry once that has ended";
+                        return Err(BrokerError::NotReady { why: why.into() }.into());
+                    }
                     // Only the partition could show that it still has these events.
                     Err(error) if !is_changed => return copy.lost_offset.map(drop).ok_or(error),
                     Ok(Counterpart::Other) | Err(_) => {
@@ -113,8 +121,15 @@ impl RecoveryService {
                 format: v1::FetchFormat::Batches.into(),
                 ..v1::FetchRequest::default()
             };
-            *fetched = match self.consume.peek(request).await {
-                Ok(page) if page.high_watermark <= offset => return Ok(Counterpart::Other),
+            *fetched = match self.consume.peek(request.clone()).await {
+                Ok(page) if page.high_watermark <= offset => {
+                    let (all, _) =
+                        self.consume.fetch_at_leader(&request, Isolation::Uncommitted).await?;
+                    let may_be_same =
+                        |own: &BatchView| !matches!(compare(own, batch), Ok(Counterpart::Other));
+                    let is_held = parse(all.batches)?.front().is_some_and(may_be_same);
+                    return Ok(if is_held { Counterpart::HeldBack } else { Counterpart::Other });
+                }
                 Ok(page) => parse(page.batches)?,
                 Err(error) if error.reason() != "OFFSET_OUT_OF_RANGE" => return Err(error),
                 Err(error) => {

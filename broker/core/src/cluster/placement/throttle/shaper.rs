@@ -55,7 +55,7 @@ struct ShaperState {
     /// The held messages of all replicas with their destinations, oldest first.
     held: VecDeque<(NodeId, GroupMessage)>,
     held_counts: BTreeMap<FlowId, usize>,
-    /// The highest log index after which entries were sent to each replica.
+    /// The log index after which entries were last sent to each replica.
     sent_after: BTreeMap<FlowId, u64>,
 }
 
@@ -84,13 +84,13 @@ impl Shaper {
         }
     }
 
-    /// Whether the next message to one of a group's replicas only waits for its throttle, and repeats
-    /// nothing.
+    /// Whether the next message to one of a group's replicas only waits for its throttle, and does not
+    /// repeat the last one.
     pub(crate) fn holds_new_entries(&self, group: GroupId) -> bool {
         let state = self.state.lock();
         state.held_counts.range((group, 0)..=(group, ReplicaId::MAX)).any(|(flow, _)| {
             let next = state.held.iter().find(|(_, message)| flow_of(message) == *flow);
-            next.map(|(_, message)| index_of(message)) > state.sent_after.get(flow).copied()
+            next.map(|(_, message)| index_of(message)) != state.sent_after.get(flow).copied()
         })
     }
 
@@ -166,8 +166,7 @@ impl ShaperState {
             for limit in limits {
                 self.balances.entry(*limit).and_modify(|it| *it -= bytes as i128 * 1_000);
             }
-            let sent_after = self.sent_after.entry(flow).or_default();
-            *sent_after = index_of(&message).max(*sent_after);
+            self.sent_after.insert(flow, index_of(&message));
             return Some(message);
         }
         if held < HELD_MAX {
@@ -199,8 +198,9 @@ mod tests {
     }
 
     #[test]
-    fn only_entries_that_were_never_sent_count_as_waiting_for_the_throttle() {
-        for (index, is_new) in [(2, true), (1, false)] {
+    fn repeated_entries_do_not_count_as_waiting_for_the_throttle() {
+        // The leader's first probe is at the end of its log.
+        for (index, is_new) in [(2, true), (0, true), (1, false)] {
             let (shaper, rates) = (Shaper::default(), [(Limit::Sending, 1_000)]);
             release(&shaper, &rates, 0);
             release(&shaper, &rates, 100);

@@ -337,6 +337,18 @@ fn events_behind_an_open_transaction_are_not_called_lost() {
 }
 
 #[test]
+fn event_that_was_acknowledged_just_before_a_crash_survives_a_restored_voter() {
+    let nodes = &Nodes::start(3);
+    nodes.run_ok("topic create orders -p1");
+    let publish = |event| move || nodes.produce("produce orders", event);
+    split_and_recover(nodes, publish("paid\n"), publish("other\n"));
+    let lost = nodes.run_ok("cluster lost-events orders -p0");
+    nodes.produce("produce orders --input json", &lost);
+    let events = nodes.run_ok("consume orders");
+    assert!(["paid\nother\n", "other\npaid\n"].contains(&&*events), "{events}");
+}
+
+#[test]
 fn both_sides_of_a_conflict_end_up_in_the_topic() {
     let nodes = Nodes::start(3);
     nodes.run_ok("topic create orders -p1");

@@ -541,6 +541,8 @@ impl Node {
             clean_index: self.inner.replicas.clean_index(),
             fences: self.inner.fences.all(),
             caller_run: caller.and_then(|caller| self.inner.runs.report_of(&caller.incarnation)),
+            has_voted_as_old_copy: self.inner.fences.is_checked()
+                && self.inner.runs.has_voted_without(&request.peer_runs),
         }
     }
 

@@ -475,6 +475,12 @@ impl Engine {
         all
     }
 
+    /// Makes every replica treat all entries that it has now as possibly committed, so that a leader
+    /// which would replace any of them causes a conflict.
+    pub(crate) fn defend_logs(&self) {
+        self.inner.workers.iter().for_each(|worker| worker.inbox.push(Input::DefendLogs));
+    }
+
     /// Sets the feature level that all nodes support, which allows entries that require it.
     pub(crate) fn set_feature_level(&self, level: u32) {
         if self.inner.feature_level.swap(level, Ordering::AcqRel) != level {

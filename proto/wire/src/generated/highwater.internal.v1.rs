@@ -3738,6 +3738,9 @@ pub struct GetFoundingStateRequest {
     /// Set by a metadata leader with a live majority: the ID of its member at the called address.
     #[prost(uint64, tag = "23")]
     pub claimed_node_id: u64,
+    /// The latest point that the caller knows of each other node's directory.
+    #[prost(message, repeated, tag = "24")]
+    pub peer_runs: ::prost::alloc::vec::Vec<RunReport>,
 }
 /// A node's identity and bootstrap state.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3782,6 +3785,9 @@ pub struct GetFoundingStateResponse {
     /// The latest point of the caller's directory that the node knows.
     #[prost(message, optional, tag = "26")]
     pub caller_run: ::core::option::Option<RunReport>,
+    /// The node has taken part in Raft on a directory that lacked its point in `peer_runs`.
+    #[prost(bool, tag = "27")]
+    pub has_voted_as_old_copy: bool,
 }
 /// The identity and addresses of a node that bootstraps or joins a cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]

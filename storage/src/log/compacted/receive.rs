@@ -82,6 +82,7 @@ impl CompactedReceiver {
     }
 
     /// Returns how many bytes of the wanted range lie before `position`.
+    #[expect(clippy::cast_possible_truncation, reason = "a share of a `u64`")]
     pub fn bytes_before(&self, position: f64) -> u64 {
         let Some(wanted) = self.wanted() else { return 0 };
         let (start, end) =

@@ -103,6 +103,9 @@ impl<'a> RunKeeper<'a> {
         inner.replicas.mark_incomplete(&groups).await?;
 
         let next = inner.runs.next_after_going_back(random_seed());
+        if inner.fences.is_checked() {
+            inner.runs.record_vote_without(next.floor);
+        }
         let (shared, boot_counter) = (node.clone(), next.floor + 1);
         node.engine().store_runs(next.clone()).await?;
         // A start takes the counter from the runs, if this fails.

@@ -35,6 +35,8 @@ pub(crate) struct RunHistory {
     lost_run: AtomicU64,
     /// Whether a peer knows of a stored run, which this directory may lack.
     was_stored: AtomicBool,
+    /// This process has taken part in Raft while it lacked runs up to this boot counter.
+    voted_without: AtomicU64,
     /// Notified when something should be stored or resolved without delay.
     pub(crate) changed: Notify,
 }
@@ -53,6 +55,7 @@ impl RunHistory {
             runs: Mutex::new(stored),
             lost_run: AtomicU64::new(0),
             was_stored: AtomicBool::new(false),
+            voted_without: AtomicU64::new(0),
             changed: Notify::new(),
         }
     }
@@ -66,6 +69,25 @@ impl RunHistory {
     pub(crate) fn report_of(&self, incarnation: &str) -> Option<RunReport> {
         let directory = directory_id(incarnation);
         self.runs.lock().peers.get(&directory).map(|run| to_report(directory, *run))
+    }
+
+    /// Returns the latest report from each peer's directory.
+    pub(crate) fn peer_reports(&self) -> Vec<RunReport> {
+        self.runs.lock().peers.iter().map(|(directory, run)| to_report(*directory, *run)).collect()
+    }
+
+    /// Records that this process took part in Raft before it learned that it lacks runs up to `floor`.
+    pub(crate) fn record_vote_without(&self, floor: u64) {
+        self.voted_without.store(floor, Ordering::Release);
+    }
+
+    /// Whether this process, which takes part in Raft, has done so without its point among `reports`.
+    pub(crate) fn has_voted_without(&self, reports: &[RunReport]) -> bool {
+        let mut own = reports.iter().filter(|it| it.directory == self.directory).filter_map(to_run);
+        own.any(|run| {
+            lacks(&self.runs.lock(), run)
+                || run.boot_counter <= self.voted_without.load(Ordering::Acquire)
+        })
     }
 
     /// Remembers a peer's report. The peer must have passed [`Self::check`] for the previous one,

@@ -91,6 +91,7 @@ impl Node {
             member: Some(self.own_member()),
             boot_counter: self.inner.runs.report().boot_counter,
             claimed_node_id: 0,
+            peer_runs: self.inner.runs.peer_reports(),
         }
     }
 

@@ -119,7 +119,7 @@ impl Node {
             if clock.monotonic() >= observe_at {
                 observe_at = clock.monotonic() + OBSERVE_INTERVAL;
                 if self.inner.shaper.holds_new_entries(group) {
-                    watches.forget(group);
+                    watches.record_wait(group, clock.monotonic());
                 }
                 // A stalled move lets the next one have its slot.
                 if watches.observe(group, self.move_mark(group).await, clock.monotonic()) {

@@ -48,6 +48,15 @@ impl MoveWatches {
         }
     }
 
+    /// Records that a move waits for its throttle. That postpones a stall, but does not end one.
+    pub(super) fn record_wait(&self, group: GroupId, now: Duration) {
+        if let Some(watch) =
+            self.0.lock().get_mut(&group).filter(|it| now < it.advanced_at + STALLED_AFTER)
+        {
+            watch.advanced_at = now;
+        }
+    }
+
     pub(super) fn record_error(&self, group: GroupId, error: String) {
         self.0.lock().entry(group).and_modify(|it| it.error = Some(error));
     }
@@ -85,8 +94,11 @@ mod tests {
         watches.record_copy(7, copied_to, at(60));
         watches.record_error(7, "refused".into());
         assert!(!watches.observe(7, mark(6), at(69)) && watches.observe(7, mark(6), at(70)));
+        watches.record_wait(7, at(70));
         assert_eq!(watches.stalled(at(70)), [(7, 1, "refused".to_owned())]);
         assert!(!watches.observe(7, mark(7), at(71)));
+        watches.record_wait(7, at(100));
+        assert!(!watches.observe(7, mark(7), at(129)));
         watches.keep(&[]);
         assert_eq!(watches.stalled(at(999)), []);
     }

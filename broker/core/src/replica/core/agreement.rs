@@ -29,6 +29,8 @@ pub(super) struct Agreement {
     /// On a follower: the compared index for the next response to that leader.
     response: Option<(Leader, u64)>,
     dispute: Option<Box<Dispute>>,
+    /// The entries up to this index count as committed in comparisons.
+    defended_to: u64,
 }
 
 /// What a leader knows of its comparison with one follower.
@@ -205,6 +207,11 @@ impl Core {
 
     // The follower's side.
 
+    /// See `Engine::defend_logs`.
+    pub(crate) fn defend_log(&mut self) {
+        self.agreement.defended_to = self.log.last_index();
+    }
+
     /// Fails if a leader's append message shows a conflict. Returns its digests, if it has any.
     #[inline]
     pub(super) fn check_append(
@@ -213,7 +220,7 @@ impl Core {
     ) -> Result<Option<Box<LeaderDigests>>, String> {
         let raft_log = &self.raw.raft.raft_log;
         let replaced = message.entries.iter().find(|entry| {
-            entry.index <= raft_log.committed
+            entry.index <= raft_log.committed.max(self.agreement.defended_to)
                 && entry.index >= raft_log.first_index()
                 && !raft_log.match_term(entry.index, entry.term)
         });
@@ -264,7 +271,8 @@ impl Core {
     }
 
     fn first_difference(&self, theirs: &[TermDigest]) -> Option<u64> {
-        let (reader, committed) = (&self.raw.store().reader, self.committed);
+        let (reader, committed) =
+            (&self.raw.store().reader, self.committed.max(self.agreement.defended_to));
         self.derived.digests.first_difference(theirs, committed, |index| reader.term(index))
     }
 

@@ -111,6 +111,8 @@ pub enum Input {
     Remove { group: u64, done: oneshot::Sender<()> },
     /// All nodes of the cluster support this feature level.
     FeatureLevel(u32),
+    /// See `Engine::defend_logs`.
+    DefendLogs,
     /// Retention may delete events until this monotonic time.
     RetentionDeadline(Duration),
     /// Update a replica's settings.

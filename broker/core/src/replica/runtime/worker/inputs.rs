@@ -79,6 +79,7 @@ impl Worker {
             Input::Remove { group, done } => self.remove(group, done),
             Input::Configure { group, settings } => self.configure(group, settings),
             Input::FeatureLevel(level) => self.set_feature_level(level),
+            Input::DefendLogs => self.replicas.values_mut().for_each(|it| it.core.defend_log()),
             Input::RetentionDeadline(deadline) => self.retention_deadline = deadline,
             Input::Stop => return ControlFlow::Break(()),
         }

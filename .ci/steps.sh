@@ -311,13 +311,13 @@ step_machine() {
 # Prints the releases to check: all of them, or the oldest and the newest.
 releases() { if is_brief; then scripts/releases --list | sed -n '1p; $p'; else scripts/releases --list; fi; }
 
-# A rolling upgrade under load from each release. Skipped if their binaries are not available.
+# A rolling upgrade from 0.6.0, and a migration from each earlier release. Skipped if their binaries are not available.
 step_upgrade() {
     local commits
     mapfile -t commits < <(releases)
     HIGHWATER_RELEASES=$(scripts/releases "${commits[@]}")
     export HIGHWATER_RELEASES RUST_TEST_THREADS=$test_threads
-    if is_brief; then run_tests "${commits[@]/#/rolling_upgrade_from_}" exposed_cluster_stops_upgrading; else run_ignored 'the released binaries'; fi
+    if is_brief; then run_tests "${commits[@]/#/upgrade_from_}" exposed_cluster_stops_upgrading; else run_ignored 'the released binaries'; fi
 }
 
 # The mapping's unsafe code under AddressSanitizer: readers that hold slices while segments retire, are cut and written over.

@@ -240,7 +240,7 @@ fn ready_line(broker: &Broker, config: &Config) -> String {
     };
     let mut parts = vec![
         format!("ready: node {}", broker.node().id()),
-        format!("cluster {}", broker.node().view().cluster_id),
+        format!("cluster {}", broker.node().shared_view().cluster_id),
         format!(
             "clients on {}",
             describe(broker.client_addr(), config.listen.advertise.as_deref())

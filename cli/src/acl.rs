@@ -3,10 +3,8 @@
 use std::str::FromStr;
 
 use highwater_client::shell::{self, quote};
-use highwater_client::{Acl, AclOperation, AclResourceType, AdminError, Code};
+use highwater_client::{Acl, AclOperation, AclResourceType};
 use serde::{Deserialize, Serialize};
-
-use crate::failure::Failure;
 
 /// Matches any host or, as a literal name, every resource or user.
 pub(crate) const WILDCARD: &str = "*";
@@ -155,22 +153,6 @@ pub(crate) fn command(verb: &str, acl: &Acl) -> String {
         command += &option("host", &acl.host);
     }
     command
-}
-
-/// Whether the call failed because the broker predates the ACL service.
-pub(crate) fn is_unsupported(error: &AdminError) -> bool {
-    error.refusal().is_some_and(|refusal| refusal.code == Code::Unimplemented)
-}
-
-/// Converts the error of a call to the ACL service.
-pub(crate) fn failure(error: AdminError) -> Failure {
-    if is_unsupported(&error) { unsupported() } else { error.into() }
-}
-
-/// Returns the error for a broker that predates the ACL service.
-pub(crate) fn unsupported() -> Failure {
-    Failure::error("the broker's version does not support managing individual ACL rules")
-        .hint("upgrade every node, or use Kafka's tools")
 }
 
 #[cfg(test)]

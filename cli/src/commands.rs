@@ -224,24 +224,6 @@ impl Session {
         }
     }
 
-    /// Fails if `what` needs a higher feature level than the cluster's. The broker's own error is
-    /// retriable, so the client would wait for the upgrade.
-    pub(crate) async fn require_feature_level(
-        &self,
-        admin: &Admin,
-        what: &str,
-        needed: u32,
-    ) -> Result<(), Failure> {
-        let cluster = self.with_timeout("describing the cluster", admin.cluster_info()).await?;
-        let level = cluster.broker.feature_level;
-        // A node that has not joined yet reports 0.
-        if level == 0 || level >= needed {
-            return Ok(());
-        }
-        let message = format!("{what} needs feature level {needed}, and the cluster is at {level}");
-        Err(Failure::error(message).hint("upgrade all nodes and run 'broker-cli cluster finalize'"))
-    }
-
     /// Returns the output format.
     pub(crate) fn format(&self) -> Format {
         self.output.unwrap_or_default()

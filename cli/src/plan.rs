@@ -139,7 +139,6 @@ pub(crate) enum Action {
         drops_denials: bool,
     },
     Grant(String, Right),
-    Revoke(String, Right),
     CreateAcls(Vec<Acl>),
     DeleteAcls(Vec<Acl>),
     SetQuota(Quota),
@@ -148,8 +147,6 @@ pub(crate) enum Action {
         from: AuthSetting,
         to: AuthSetting,
     },
-    /// A removal that is not safe on a broker without the ACL service.
-    Unsupported,
 }
 
 /// The order of steps. Deny rules are added first and removed last, so an interrupted run never

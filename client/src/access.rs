@@ -335,7 +335,7 @@ impl Admin {
     }
 
     /// Sets only the limits listed in `names`, such as `"connections"`, to their values in `quota`.
-    /// Concurrent changes to the other limits are preserved. Older brokers replace the whole quota.
+    /// Concurrent changes to the other limits are preserved.
     pub async fn set_quota_limits(&self, quota: &Quota, names: &[&str]) -> Result<(), AdminError> {
         // The broker rejects an empty mask, and its error lists the valid names.
         let mask = names.join(",").parse().unwrap_or(AsciiMetadataValue::from_static(""));

@@ -1,7 +1,6 @@
 //! Individual access control rules in Kafka's model, and the [`Admin`] calls that manage them.
 //!
-//! A [`Right`] is shorthand for one or more allow rules. Brokers that predate these calls fail them
-//! with [`Code::Unimplemented`](crate::Code::Unimplemented).
+//! A [`Right`] is shorthand for one or more allow rules.
 
 use std::fmt;
 use std::str::FromStr;

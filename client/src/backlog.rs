@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use highwater_wire::isolation::Isolation;
 use highwater_wire::v1;
-use tonic::Code;
 
 use crate::admin::Admin;
 use crate::error::AdminError;
@@ -57,12 +56,6 @@ impl Backlog {
             uncompacted_in_epoch: backlog.is_uncompacted.then_some(backlog.leader_epoch),
         })
     }
-
-    /// Returns the backlog on a broker that has no transactions.
-    fn without_gaps(offsets: &Range<i64>) -> Self {
-        let records = u64::try_from(offsets.end - offsets.start).unwrap_or(0);
-        Self { records, end_offset: offsets.end, held_by: None, uncompacted_in_epoch: None }
-    }
 }
 
 impl Admin {
@@ -107,19 +100,12 @@ impl Admin {
                 wants_names,
             };
             let options = CallOptions { isolation, ..CallOptions::default() };
-            match self.call_with(options, request).await.map(tonic::Response::into_inner) {
-                Ok(response) if response.backlogs.len() == ranges.len() => {
-                    backlogs.extend(response.backlogs.into_iter().map(Backlog::from_wire));
-                }
-                Ok(_) => {
-                    let what = "the number of backlogs differs from the request".to_owned();
-                    return Err(AdminError::Malformed { what });
-                }
-                Err(error) if error.code() == Code::Unimplemented => {
-                    backlogs.extend(ranges.iter().map(|(_, it)| Some(Backlog::without_gaps(it))));
-                }
-                Err(error) => return Err(error),
+            let response = self.call_with(options, request).await?.into_inner();
+            if response.backlogs.len() != ranges.len() {
+                let what = "the number of backlogs differs from the request".to_owned();
+                return Err(AdminError::Malformed { what });
             }
+            backlogs.extend(response.backlogs.into_iter().map(Backlog::from_wire));
         }
         Ok(backlogs)
     }

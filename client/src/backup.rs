@@ -77,7 +77,7 @@ pub type BackupVisibility = v1::CheckVisibilityResponse;
 impl Admin {
     /// Returns what the caller's permissions can hide from a backup of `topics`, which are names or
     /// prefixes with `*`, or empty for all. Brokers omit hidden resources from lists without an
-    /// error. Versions before 0.5.0 fail with `Code::Unimplemented`.
+    /// error.
     pub async fn backup_visibility(
         &self,
         topics: &[String],

@@ -1,7 +1,6 @@
 //! Automatic balancing, and the maintenance of nodes.
 //!
-//! Reading needs `see` on the cluster, and changes need `admin`. Brokers before version 0.5.0 return
-//! `UNIMPLEMENTED`.
+//! Reading needs `see` on the cluster, and changes need `admin`.
 
 use std::time::Duration;
 

@@ -19,11 +19,10 @@ use std::ops::Range;
 use bytes::Bytes;
 use highwater_wire::dead_letter;
 use highwater_wire::v1::{self, DeadLetterAction};
-use tonic::Code;
 
 use crate::admin::Admin;
 use crate::error::AdminError;
-use crate::queue::{Redriven, ValuePreview};
+use crate::queue::ValuePreview;
 use crate::unary::RetryMode;
 
 /// The most letters that brokers list in one step, and change in one.
@@ -168,24 +167,7 @@ impl Admin {
     /// partitions. After an error, repeating the step returns no letter twice, except with
     /// [`Letters::again`].
     pub async fn redrive(&self, letters: Letters) -> Result<LetterStep, AdminError> {
-        let Letters { request, limit } = letters.clone();
-        let is_plain = !request.queue.is_empty()
-            && request.ranges.is_empty()
-            && request.filter.is_empty()
-            && !request.again;
-        match self.process_letters(DeadLetterAction::Redrive, letters).await {
-            // Brokers before version 0.4.0 can only redrive a whole queue.
-            Err(error) if is_plain && error.code() == Code::Unimplemented => {}
-            step => return step,
-        }
-        let count_max = u32::try_from(limit).unwrap_or(u32::MAX).min(CHANGED_MAX);
-        let Redriven { reopened, republished, missing, lost, has_more } =
-            self.redrive_queue(&request.queue, count_max, request.republish).await?;
-        let limit = limit.saturating_sub(reopened + republished);
-        let next = (has_more && limit > 0).then_some(Letters { request, limit });
-        // Each such call counts the missing letters again.
-        let missing = if next.is_some() { 0 } else { missing };
-        Ok(LetterStep { next, reopened, republished, missing, lost, ..LetterStep::default() })
+        self.process_letters(DeadLetterAction::Redrive, letters).await
     }
 
     /// Ends the wait of dead letters without delivering them. They stay in their topic.

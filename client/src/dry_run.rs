@@ -239,8 +239,7 @@ impl DryRun {
 }
 
 impl Admin {
-    /// Checks each change against the result of those before it, and makes none. Brokers before
-    /// version 0.5.0 return `UNIMPLEMENTED`.
+    /// Checks each change against the result of those before it, and makes none.
     #[doc(hidden)]
     pub async fn dry_run(&self, DryRun(request): DryRun) -> Result<Outcome, AdminError> {
         let changes = request.changes.len();

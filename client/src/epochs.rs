@@ -35,8 +35,6 @@ impl EpochEnd {
 
 impl Admin {
     /// Finds where a leader epoch ends in a partition, as Kafka's OffsetForLeaderEpoch does.
-    ///
-    /// Brokers below feature level 6 fail with [`Code::Unimplemented`](crate::Code).
     pub async fn epoch_end(
         &self,
         topic: &str,

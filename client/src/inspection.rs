@@ -1,7 +1,7 @@
 //! What needs attention in a cluster, and what a change would destroy.
 //!
 //! The broker computes both, and includes only what the caller may see. The types serialize to the
-//! JSON of the HTTP API. Brokers before version 0.4.0 return `UNIMPLEMENTED`.
+//! JSON of the HTTP API.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ pub enum Change {
     /// Deleting this consumer group.
     DeleteGroup(String),
     /// Changing a queue's settings. The finding `unmatched_messages` counts the waiting messages
-    /// that a new filter passes over, unless they are kept. Needs a broker of version 0.5.0.
+    /// that a new filter passes over, unless they are kept.
     UpdateQueue {
         /// The queue's name.
         queue: String,
@@ -62,7 +62,7 @@ pub enum Change {
         /// The settings to return to their defaults.
         unset: Vec<String>,
     },
-    /// Moving a queue. Needs a broker of version 0.5.0.
+    /// Moving a queue.
     SeekQueue {
         /// The queue's name.
         queue: String,
@@ -71,7 +71,7 @@ pub enum Change {
         /// The first message to deliver.
         to: Start,
     },
-    /// Resetting a group's committed offsets in one topic. Needs a broker of version 0.5.0.
+    /// Resetting a group's committed offsets in one topic.
     ResetOffsets {
         /// The group's name.
         group: String,
@@ -130,7 +130,7 @@ impl Admin {
         self.call(RetryMode::Always, v1::PreviewLossRequest { change }).await.map(LossPreview::from)
     }
 
-    /// Reports what creating a queue would delete from its topic. Needs a broker of version 0.5.0.
+    /// Reports what creating a queue would delete from its topic.
     pub async fn preview_queue_creation(&self, queue: NewQueue) -> Result<LossPreview, AdminError> {
         self.preview_consumer_loss(ConsumerChange::CreateQueue(queue.0)).await
     }

@@ -1,7 +1,7 @@
 //! Mirrors, which copy topics from Kafka or another Highwater cluster at the same offsets.
 //!
 //! Changes need `admin` on the cluster. A pattern is a topic name, or a prefix followed by `*`. The
-//! types serialize to the JSON of the HTTP API. Brokers before version 0.4.0 return `UNIMPLEMENTED`.
+//! types serialize to the JSON of the HTTP API.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ pub use highwater_wire::views::mirror::{
 };
 
 use crate::admin::Admin;
-use crate::error::{AdminError, reason};
+use crate::error::AdminError;
 use crate::unary::RetryMode;
 
 impl Admin {
@@ -49,7 +49,7 @@ impl Admin {
     }
 
     /// Compares the matching topics with the source, as a switch does, and stops nothing; no patterns
-    /// means all topics. Brokers before version 0.5.0 return `UNIMPLEMENTED`.
+    /// means all topics.
     pub async fn verify_mirror(
         &self,
         name: &str,
@@ -100,13 +100,9 @@ impl Admin {
         self.call(RetryMode::IfNotApplied, request).await.map(|_| ())
     }
 
-    /// Returns the mirror of each read-only topic that the caller may see. A broker that is too old
-    /// for mirrors has none.
+    /// Returns the mirror of each read-only topic that the caller may see.
     pub async fn read_only_topics(&self) -> Result<BTreeMap<String, String>, AdminError> {
-        match self.call(RetryMode::Always, v1::ListReadOnlyTopicsRequest {}).await {
-            Err(error) if error.reason() == reason::UNIMPLEMENTED => Ok(BTreeMap::new()),
-            listed => Ok(listed?.mirrors),
-        }
+        Ok(self.call(RetryMode::Always, v1::ListReadOnlyTopicsRequest {}).await?.mirrors)
     }
 }
 

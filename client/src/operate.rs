@@ -5,7 +5,6 @@ use highwater_wire::v1;
 
 use crate::admin::Admin;
 use crate::error::AdminError;
-use crate::types::ClusterHealth;
 use crate::unary::RetryMode;
 
 /// The result of [`Admin::finalize_upgrade`]. The levels are equal if there was nothing to do.
@@ -43,20 +42,6 @@ pub struct HealthProblem {
     pub needs_operator: bool,
 }
 
-/// Derives a health check from a health report, for brokers of the first release, which lack the
-/// `CheckHealth` call.
-impl From<ClusterHealth> for HealthCheck {
-    fn from(health: ClusterHealth) -> Self {
-        let problem = |text| HealthProblem { text, needs_operator: false };
-        Self {
-            is_safe: health.healthy && health.in_progress.is_empty(),
-            problems: health.problems.into_iter().map(problem).collect(),
-            in_progress: health.in_progress,
-            notices: Vec::new(),
-        }
-    }
-}
-
 impl HealthCheck {
     pub(crate) fn from_wire(response: v1::CheckHealthResponse) -> Self {
         let problem = |problem: v1::HealthProblem| HealthProblem {
@@ -84,8 +69,7 @@ impl Admin {
     /// partitions had another number. Needs admin permission on the cluster.
     ///
     /// Returns once the change is committed. The data moves in the background, which
-    /// [`Admin::check_health`] reports. Brokers below feature level 6 fail with
-    /// [`Code::Unimplemented`](crate::Code).
+    /// [`Admin::check_health`] reports.
     pub async fn set_replication_factor(
         &self,
         topic: &str,

@@ -1,6 +1,4 @@
 //! Diagnoses tiered storage, which moves topics' old events to an object store.
-//!
-//! Brokers before version 0.4.0 return `UNIMPLEMENTED`.
 
 mod owner;
 
@@ -12,7 +10,7 @@ use serde::Serialize;
 
 pub use self::owner::{TakeOverPlan, UnusedObjects};
 use crate::admin::Admin;
-use crate::error::{AdminError, reason};
+use crate::error::AdminError;
 use crate::unary::{CallOptions, RetryMode};
 
 /// The least time allowed for a test, so that the nodes can report a store that does not respond.
@@ -157,26 +155,8 @@ impl Admin {
     pub async fn check_remote(&self) -> Result<Vec<NodeCheck>, AdminError> {
         let timeout = self.client.shared.config.request_timeout.max(CHECK_TIMEOUT_MIN);
         let request = v1::RemoteScrubServiceCheckRequest::default();
-        let (nodes, warnings) = match self.call_with(CallOptions::waiting(timeout), request).await {
-            Ok(checked) => {
-                let checked = checked.into_inner();
-                (checked.nodes, checked.warnings)
-            }
-            Err(error) if error.reason() == reason::UNIMPLEMENTED => {
-                let request = v1::CheckRemoteRequest {};
-                let checked = self.call_with(CallOptions::waiting(timeout), request).await?;
-                let nodes = checked.into_inner().nodes;
-                let message =
-                    "the node that ran the check is too old to compare stores or to scrub";
-                let warnings = nodes.iter().map(|node| v1::RemoteNodeProblem {
-                    node_id: node.node_id,
-                    message: message.to_owned(),
-                });
-                let warnings = warnings.collect();
-                (nodes, warnings)
-            }
-            Err(error) => return Err(error),
-        };
+        let v1::RemoteScrubServiceCheckResponse { nodes, warnings, .. } =
+            self.call_with(CallOptions::waiting(timeout), request).await?.into_inner();
         let warnings_of = |node: u64| -> Vec<String> {
             warnings.iter().filter(|it| it.node_id == node).map(|it| it.message.clone()).collect()
         };
@@ -192,7 +172,7 @@ impl Admin {
     }
 
     /// Returns the last scrubs of one topic, or of all topics that the caller may see. A partition
-    /// whose leader did not report it is absent. Needs a broker of version 0.5.0.
+    /// whose leader did not report it is absent.
     pub async fn remote_scrubs(
         &self,
         topic: Option<&str>,

@@ -11,7 +11,6 @@ use highwater_wire::v1;
 use highwater_wire::v1::new_schedule::Time;
 use highwater_wire::views::schedule::{ScheduleDetailView, ScheduleView, ScheduledEventView};
 use prost::Message;
-use tonic::Code;
 
 pub use self::recurrence::Recurrence;
 use crate::admin::Admin;
@@ -352,19 +351,7 @@ impl Admin {
             user: user.clone(),
             only_recurring,
         };
-        let response = match self.call(RetryMode::Always, list).await {
-            // A cluster with a node before version 0.4.0 has no recurring schedules.
-            Err(error) if error.code() == Code::Unimplemented && only_recurring => {
-                v1::ListSchedulesResponse::default()
-            }
-            Err(error) if error.code() == Code::Unimplemented && user.is_none() => {
-                let page = self.call(RetryMode::Always, request.clone()).await?;
-                let listed = |it| v1::ListedSchedule { schedule: Some(it), recurring: None };
-                let schedules = page.schedules.into_iter().map(listed).collect();
-                v1::ListSchedulesResponse { schedules, next_page_token: page.next_page_token }
-            }
-            response => response?,
-        };
+        let response = self.call(RetryMode::Always, list).await?;
         let page_token = Some(response.next_page_token).filter(|token| !token.is_empty());
         let next = page_token.map(|page_token| ScheduleFilter {
             request: v1::ScheduleServiceListRequest { page_token, ..request },

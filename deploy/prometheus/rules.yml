@@ -41,7 +41,7 @@ groups:
           action: "run broker-cli cluster health from another host; if the cluster is up, check access to port 7422"
 
       - alert: HighwaterPartitionWithoutLeader
-        # The sums also cover older versions and a lost majority. With compact metrics, only that of the metadata group is complete.
+        # The sums also cover a lost majority. With compact metrics, only that of the metadata group is complete.
         expr: max by (job, topic, partition) (highwater_partition_leaderless) == 1 or (sum by (job, topic, partition) (highwater_partition_leader) == 0 unless on (job) highwater_partition_leader{partition=""}) or (sum by (job, topic) (highwater_partition_leader{topic="__metadata"}) == 0 and on (job) highwater_partition_leader{partition=""})
         for: 1m
         labels: {severity: critical}

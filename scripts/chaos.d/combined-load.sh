@@ -11,8 +11,6 @@ source "$root/scripts/chaos.d/combined-mirrors.sh"
 
 # How long anything may take that has to happen eventually.
 deadline_s=${CHAOS_DEADLINE_S:-180}
-# The seed selects the release from which the step `upgrade` starts. The first has no tiered storage.
-upgrade_releases=(889f87c 3b6e29c 3631b1f b7808c6e)
 workload_pid='' plan=() mounted=()
 
 # Whether the run can include the step $1.
@@ -48,7 +46,7 @@ install_combined() {
     if is_planned read_errors; then need strace strace; fi
     if is_planned no_permission; then need setpriv util-linux; fi
     if is_planned upgrade; then
-        previous_release=${upgrade_releases[seed % ${#upgrade_releases[@]}]}
+        previous_release=$("$root/scripts/releases" --list | tail -n 1)
         previous_bin=$("$root/scripts/releases" "$previous_release")/$previous_release
     fi
 }
@@ -164,8 +162,8 @@ start_combined() {
     mkdir "$folder" "$work/tls" "$work/stubs"
     make_certificate "$work/tls/ca"
     start_store
-    configure_store "${previous_bin:-$bin}"
-    configure_mirrors "${previous_bin:-$bin}"
+    configure_store
+    configure_mirrors
     for node in "${nodes[@]}"; do equip_node "$node"; done
     "$library_python" -m grpc_tools.protoc -I "$root/proto/protos/highwater/pubsub/v1" \
         --python_out="$work/stubs" --grpc_python_out="$work/stubs" pubsub.proto || die 'cannot generate the stubs'

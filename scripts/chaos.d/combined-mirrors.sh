@@ -102,11 +102,9 @@ switch_over() { move_to_standby promote_standby; }
 # The source is a single node, because that repeats its leader epochs after a rollback.
 legacy_node=201 legacy_password=legacy-password
 
-# Configures that source for the broker in folder $1. Release 889f87c rejects these keys.
+# Configures that source for the brokers.
 configure_mirrors() {
     local source=HIGHWATER__MIRRORS__SOURCES__LEGACY_
-    unset "${!HIGHWATER__MIRRORS__@}"
-    [ "${1##*/}" != 889f87c ] || return 0
     export HIGHWATER__MIRRORS__SYNC_INTERVAL_MS=1000 "${source}_SERVERS=$(on_legacy addresses 3)" \
         "${source}_SASL_MECHANISM=PLAIN" "${source}_USER=mirror" "${source}_PASSWORD=$legacy_password"
 }

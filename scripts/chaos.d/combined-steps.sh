@@ -45,9 +45,6 @@ lead_on() {
 # Restarts the nodes one at a time with the broker in folder $1.
 roll_to() {
     local node
-    configure_store "$1"
-    configure_mirrors "$1"
-    configure_balancing "$1"
     for node in "${nodes[@]}"; do
         bin=$1 restart_node "$node"
         wait_healthy "${deadline_s}s"
@@ -64,12 +61,10 @@ read_feature_level() {
 has_level() { read_feature_level && [ "$level" = "$1" ]; }
 
 upgrade() {
-    local level old_level new_level balancing=off
+    local level old_level new_level
     new_level=$(sed -n 's/^pub const FEATURE_LEVEL: u32 = \([0-9]*\);/\1/p' "$root/broker/core/src/cluster/membership/bootstrap.rs")
     read_feature_level
     old_level=$level
-    # A cluster balances itself from the start if it is created at level 8 or later.
-    [ "$old_level" -lt 8 ] || balancing=on
     say "  upgrade from $previous_release"
     roll_to "$bin"
     read_feature_level
@@ -81,8 +76,7 @@ upgrade() {
     admin cluster finalize
     eventually "'cluster finalize' sets feature level $new_level" has_level "$new_level"
     eventually 'balancing is reported' try_admin cluster balance -o json
-    [[ $output =~ \"mode\":\ *\"$balancing\" ]] || die "the upgrade has changed the balancing mode: $output"
-    admin cluster balance on
+    [[ $output =~ \"mode\":\ *\"on\" ]] || die "the upgrade has changed the balancing mode: $output"
 }
 
 # --- backups

@@ -37,10 +37,8 @@ connect_to_store() {
         "TCP-LISTEN:${minio_address#*:},bind=127.0.0.1,fork,nodelay,backlog=128" "UNIX-CONNECT:$work/store.sock"
 }
 
-# Configures the store for the broker in folder $1. Release 889f87c rejects these keys.
+# Configures the store for the brokers.
 configure_store() {
-    unset "${!HIGHWATER__REMOTE__@}"
-    [ "${1##*/}" != 889f87c ] || return 0
     use_minio_for_tiering
     export HIGHWATER__REMOTE__UPLOAD_MS_MAX=5000
 }

@@ -22,10 +22,9 @@ nodes_in() {
     for node in "${nodes[@]}"; do [ "$(rack_of "$node")" != "$1" ] || echo "$node"; done
 }
 
-# Shortens the waits of the broker in folder $1. Releases before 0.5.0 reject these keys.
+# Shortens the brokers' waits.
 configure_balancing() {
-    unset HIGHWATER__CLUSTER__{REPLACE_AFTER,BALANCE_CHECK}_MS
-    [ -n "$has_racks" ] && [ "$1" != "${previous_bin:-}" ] || return 0
+    [ -n "$has_racks" ] || return 0
     export HIGHWATER__CLUSTER__REPLACE_AFTER_MS=${replace_after_s}000 HIGHWATER__CLUSTER__BALANCE_CHECK_MS=2000
 }
 

@@ -506,8 +506,7 @@ def check_access(source: helm.Chart) -> None:
 def check_shutdown_delay(source: helm.Chart) -> None:
     cases: list[tuple[dict[str, Any], str | None, int]] = [
         ({"shutdownDelaySeconds": 0}, None, 45),
-        ({"image": {"tag": "0.4.0"}}, None, 45),
-        ({"image": {"tag": "0.40.0"}}, "10000", 55),
+        ({}, "10000", 55),
         ({"config": {"node.shutdown_delay_ms": 1500, "node.shutdown_ms_max": "1m"}}, "1500", 97),
         ({"config": {"node.shutdown_delay_ms": "1m30s"}}, "1m30s", 645),
     ]
@@ -545,10 +544,6 @@ def check_upgrades(folder: Path, work: Path) -> None:
         assert "https://" in arguments("upgrade-check", running(tls))
         assert "https://" in arguments("upgrade-check", running(tls) | tls | {"upgradeCheck": {"plaintext": True}})
 
-        old_image = {"image": {"tag": "0.1.0"}}
-        assert arguments("config-check", running({}) | old_image) == "config check --cluster"
-        assert arguments("config-check", running(old_image) | old_image) == "config check"
-
         repair = Chart(source, running({}, ready=0))
         assert [it["metadata"]["name"] for it in repair.all("Job")] == ["highwater-config-check"] and "delete pod" in repair.notes
         assert len(Chart(source, running({}, ready=1)).all("Job")) == 2
@@ -559,8 +554,7 @@ def check_upgrades(folder: Path, work: Path) -> None:
         assert len(Chart(source, running({}, ready=2) | five | tls).all("Job")) == 2
         (members,) = Chart(source, running(five)).one("Job", "highwater-upgrade-check")["spec"]["template"]["spec"]["containers"]
         assert re.findall(r"highwater-(\d)", members["command"][2]) == ["3", "4"] and "nothing to check" not in members["command"][2]
-        for old in (old_image, {"config": {"node.peers": ""}}):
-            assert "HIGHWATER__NODE__PEERS" not in Chart(source, old).environment("highwater-0")
+        assert "HIGHWATER__NODE__PEERS" not in Chart(source, {"config": {"node.peers": ""}}).environment("highwater-0")
 
         for before, old in enumerate(TLS_STEPS.values()):
             for after, new in enumerate(TLS_STEPS.values()):

@@ -20,6 +20,7 @@ from typing import Any
 from urllib.request import Request, urlopen
 
 NOT_ALLOWED = 4
+FEATURE_LEVEL_MIN = 9
 # The longest retention allowed. Releases up to 0.6.0 expire offsets after a week by default.
 OFFSETS_RETENTION_MS = 3_153_600_000_000
 # Brokers run on a fixed date, because stored schedules become due and dead letters expire.
@@ -152,6 +153,15 @@ def read_topic(cli: Cli, listed: dict[str, Any]) -> dict[str, Any]:
 
 def read_topics(cli: Cli) -> dict[str, Any]:
     return {it["name"]: read_topic(cli, it) for it in cli.json("topic", "list")}
+
+
+def check_restart(cli: Cli, stored: Path, topics: dict[str, Any]) -> None:
+    """Checks that the second start has the migrated level, and what the first one read."""
+    is_recording = Path(cli.command[0]).parent.name == stored.name
+    if not is_recording and cli.json("cluster", "info")["feature_level"] < FEATURE_LEVEL_MIN:
+        sys.exit("the data was not migrated")
+    if read_topics(cli) != topics:
+        sys.exit("the topics read differently after a restart")
 
 
 def read_groups(cli: Cli) -> dict[str, Any]:
@@ -304,6 +314,7 @@ def read_3b6e29c(binaries: Path, stored: Path, port: int) -> Contents:
         found = {"topics": read_topics(cli), "groups": read_groups(cli)}
     # The second start reads what the first one wrote while it recovered.
     with running_cluster(binaries, [stored / "data"], port, *settings):
+        check_restart(cli, stored, found["topics"])
         hashes = [sorted_hash(cli, "data small", "small", "-f", "%p %o %k %v\n")]
         hashes += hashes_of_3b6e29c(cli, "data")
         found |= read_work(cli) | {"mirrors": read_mirrors(cli)}
@@ -352,6 +363,7 @@ def read_3631b1f(binaries: Path, stored: Path, port: int) -> Contents:
     # The second start reads what the first one wrote while it recovered.
     with running_cluster(binaries, nodes, port, *settings):
         cli.run("cluster", "health", "--wait")
+        check_restart(cli, stored, found["topics"])
         found["repeated publish"] = repeat_publish(port)
         found["rules"] = cli.json("acl", "list")
         found["balancing"] = cli.json("cluster", "balance")["mode"]
@@ -388,6 +400,7 @@ def read_b7808c6e(binaries: Path, stored: Path, port: int) -> Contents:
     # The second start reads what the first one wrote while it recovered.
     with running_cluster(binaries, nodes, port):
         cli.run("cluster", "health", "--wait")
+        check_restart(cli, stored, found["topics"])
         partitions = cli.json("topic", "describe", "flights")["partitions"]
         found["replicas"] = sorted({node for it in partitions for node in it["replicas"]})
         found["set aside"] = sorted(it.name for it in (stored / "n3/set-aside").iterdir())
@@ -412,6 +425,9 @@ def read_without_bucket(binaries: Path, stored: Path, port: int) -> Contents:
     with running_cluster(binaries, [stored / "data"], port):
         cli.run("cluster", "health", "--wait")
         found = {"topics": read_topics(cli), "groups": read_groups(cli)}
+    with running_cluster(binaries, [stored / "data"], port):
+        cli.run("cluster", "health", "--wait")
+        check_restart(cli, stored, found["topics"])
         if has_users:
             password = f"--password-file={stored / 'password'}"
             billing = Cli(binaries, port, "--user=billing", password)

@@ -83,13 +83,7 @@ pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
     }
     /// Returns the free bytes of `dir`'s file system if writes to preallocated space can still run
     /// out of space there, or `None` if preallocation is reliable.
-    #[expect(deprecated, reason = "existing implementations override the former name")]
-    fn free_bytes_if_unreservable(&self, dir: &Path) -> io::Result<Option<u64>> {
-        self.room(dir)
-    }
-    /// Former name of [`Self::free_bytes_if_unreservable`], which calls this by default.
-    #[deprecated(note = "renamed to `free_bytes_if_unreservable`")]
-    fn room(&self, _dir: &Path) -> io::Result<Option<u64>> {
+    fn free_bytes_if_unreservable(&self, _dir: &Path) -> io::Result<Option<u64>> {
         Ok(None)
     }
     /// Returns the size and free space of `dir`'s file system, if known. For reporting only: base
@@ -103,13 +97,7 @@ pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
     }
     /// Returns whether a journal still refers to `path` or a path below it. Renaming or reusing
     /// such a path must first wait for a sync.
-    #[expect(deprecated, reason = "existing implementations override the former name")]
-    fn is_path_journaled(&self, path: &Path) -> bool {
-        self.is_name_kept(path)
-    }
-    /// Former name of [`Self::is_path_journaled`], which calls this by default.
-    #[deprecated(note = "renamed to `is_path_journaled`")]
-    fn is_name_kept(&self, _path: &Path) -> bool {
+    fn is_path_journaled(&self, _path: &Path) -> bool {
         false
     }
     /// Makes the contents of `files` and the entries of `dirs` durable (a *group sync*). The
@@ -145,10 +133,6 @@ impl InUse {
         self.0.strong_count() > 0
     }
 }
-
-/// Former name of [`InUse`].
-#[deprecated(note = "renamed to InUse")]
-pub type Lease = InUse;
 
 /// An open file.
 pub trait DiskFile: Send + Sync + std::fmt::Debug {
@@ -218,11 +202,6 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     /// Returns the file's unsynced writes, if the disk tracks them.
     fn unsynced(&self) -> Option<&Unsynced> {
         None
-    }
-    /// Syncs the file's whole file system or, if that is unsupported, only the file.
-    #[deprecated(note = "use Disk::sync_tree")]
-    fn sync_file_system(&self) -> io::Result<()> {
-        self.sync()
     }
 }
 

@@ -239,12 +239,6 @@ impl HardStateJournal {
         self.put(&updates)
     }
 
-    /// Former name of [`Self::record_progress`].
-    #[deprecated(note = "renamed to `record_progress`")]
-    pub fn note(&mut self, progress: &[(u64, ReplicaProgress)]) -> Result<(), StorageError> {
-        self.record_progress(progress)
-    }
-
     /// Removes a Raft group; not yet durable.
     pub fn remove(&mut self, group: u64) -> Result<(), StorageError> {
         self.remove_keys(vec![group, group | DURABLE_POSITION_BIT, group | UNMARKED_BITS])

@@ -20,8 +20,6 @@ mod reserve;
 mod small_file;
 mod unreplayed;
 
-#[expect(deprecated, reason = "the first release's names stay exported")]
-pub use disk::Lease;
 pub use disk::{
     Disk, DiskFile, DiskSpace, InUse, JournaledDisk, RealDisk, SimDisk, SimOp, UnsyncedDisk,
 };
@@ -50,38 +48,3 @@ pub use reserve::DiskReserve;
 pub use small_file::{LatestVersion, StagedFile, StagedVersion, read_small_file, write_small_file};
 #[doc(hidden)]
 pub use unreplayed::UnreplayedAppends;
-
-/// Former name of [`SyncedTree`].
-#[deprecated(note = "renamed to SyncedTree")]
-pub type Settled = SyncedTree;
-/// Former name of [`RecycledFiles`].
-#[deprecated(note = "renamed to RecycledFiles")]
-pub type SparePool = RecycledFiles;
-
-/// Former name of [`DurablePosition`].
-#[deprecated(note = "renamed to `DurablePosition`")]
-pub type Promised = DurablePosition;
-
-/// Former name of [`ReplicaProgress`].
-#[deprecated(note = "renamed to `ReplicaProgress`")]
-pub type Reached = ReplicaProgress;
-
-/// Former name of [`SavedState`].
-#[deprecated(note = "renamed to `SavedState`")]
-pub type Saved = SavedState;
-
-/// Former name of [`LatestVersion`].
-#[deprecated(note = "renamed to `LatestVersion`")]
-pub type Newest = LatestVersion;
-
-/// Former name of [`StagedVersion`].
-#[deprecated(note = "renamed to `StagedVersion`")]
-pub type StagedNewest<'a> = StagedVersion<'a>;
-
-/// Former name of [`FileRange`].
-#[deprecated(note = "renamed to `FileRange`")]
-pub type Wanted = FileRange;
-
-/// Former name of [`DroppedSegments`].
-#[deprecated(note = "renamed to `DroppedSegments`")]
-pub type Dropped = DroppedSegments;

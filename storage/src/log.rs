@@ -125,28 +125,10 @@ impl Log {
         recovery::open(disk, dir, options, durable_floor.into(), synced_tree.covers(dir))
     }
 
-    /// Former name of [`Self::open_after_tree_sync`].
-    #[deprecated(note = "renamed to `open_after_tree_sync`")]
-    pub fn open_settled(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        options: LogOptions,
-        durable_floor: impl Into<DurableFloor>,
-        synced_tree: &SyncedTree,
-    ) -> Result<(Self, RecoveryReport), StorageError> {
-        Self::open_after_tree_sync(disk, dir, options, durable_floor, synced_tree)
-    }
-
     /// Returns the end of the log in `dir` without modifying anything, not even a torn tail. Fails
     /// in the same cases as `open`.
     pub fn peek_end(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError> {
         Ok(Self::peek_range(disk, dir)?.end)
-    }
-
-    /// Former name of [`Self::peek_end`].
-    #[deprecated(note = "renamed to `peek_end`")]
-    pub fn look(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError> {
-        Self::peek_end(disk, dir)
     }
 
     /// Builds a log from segments that are all durable.
@@ -199,17 +181,6 @@ impl Log {
         crc32c: u32,
     ) -> Result<u64, StorageError> {
         self.append_with(meta, payload, || PayloadChecksum::Crc32c(crc32c))
-    }
-
-    /// Former name of [`Self::append_with_checksum`].
-    #[deprecated(note = "renamed to `append_with_checksum`")]
-    pub fn append_summed(
-        &mut self,
-        meta: &EntryMeta,
-        payload: &[&[u8]],
-        crc32c: u32,
-    ) -> Result<u64, StorageError> {
-        self.append_with_checksum(meta, payload, crc32c)
     }
 
     fn append_with(
@@ -429,12 +400,6 @@ impl Log {
     /// Index of the first entry in the active segment, or of the next one if it is empty.
     pub fn active_first_index(&self) -> u64 {
         self.shared.state.read().segments.back().map_or(0, |active| active.info.first_index)
-    }
-
-    /// Former name of [`Self::active_first_index`].
-    #[deprecated(note = "renamed to `active_first_index`")]
-    pub fn active_since(&self) -> u64 {
-        self.active_first_index()
     }
 
     /// Append time of the first record in the active segment; `None` if it holds none.
@@ -697,12 +662,6 @@ impl Log {
         let segments = state.segments.partition_point(|entry| entry.info.first_index <= index);
         let entry_segment = state.segments.get(segments.checked_sub(1)?)?;
         Some(DurablePosition { sequence: entry_segment.segment.header.sequence, index })
-    }
-
-    /// Former name of [`Self::durable_position`].
-    #[deprecated(note = "renamed to `durable_position`")]
-    pub fn promised(&self) -> Option<DurablePosition> {
-        self.durable_position()
     }
 
     /// Returns the index of the first retained entry.

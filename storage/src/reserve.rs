@@ -60,21 +60,9 @@ impl DiskReserve {
         self.polls_free_space
     }
 
-    /// Former name of [`Self::polls_free_space`].
-    #[deprecated(note = "renamed to `polls_free_space`")]
-    pub fn is_watched(&self) -> bool {
-        self.polls_free_space()
-    }
-
     /// Returns whether the reserve is intact: false from its release until it is refilled.
     pub fn is_intact(&self) -> bool {
         self.is_intact.load(Ordering::Acquire)
-    }
-
-    /// Former name of [`Self::is_intact`].
-    #[deprecated(note = "renamed to `is_intact`")]
-    pub fn is_whole(&self) -> bool {
-        self.is_intact()
     }
 
     /// Charges `bytes` of non-urgent writes to the reserve, and returns whether they are allowed.

@@ -86,12 +86,6 @@ impl StagedFile {
         disk.rename(&self.temporary, &self.path).io_context("rename into place", &self.path)
     }
 
-    /// Former name of [`Self::rename_into_place`].
-    #[deprecated(note = "renamed to `rename_into_place`")]
-    pub fn place(&self, disk: &dyn Disk) -> Result<(), StorageError> {
-        self.rename_into_place(disk)
-    }
-
     /// Syncs the file, renames it into place and syncs the directory.
     fn store(&self, disk: &dyn Disk) -> Result<(), StorageError> {
         self.file.sync().io_context("sync", &self.temporary)?;
@@ -139,12 +133,6 @@ impl StagedVersion<'_> {
     /// writers then assume that this version is durable.
     pub fn rename_into_place(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
         self.commit_with(|file| file.rename_into_place(disk))
-    }
-
-    /// Former name of [`Self::rename_into_place`].
-    #[deprecated(note = "renamed to `rename_into_place`")]
-    pub fn place(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
-        self.rename_into_place(disk)
     }
 
     /// Syncs the file, renames it into place and syncs the directory. On success, this version or a

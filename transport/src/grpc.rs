@@ -466,22 +466,6 @@ where
     Ok(response)
 }
 
-/// Former name of [`serve`].
-#[deprecated(note = "renamed to `serve`")]
-pub async fn answer<Q, A, S, F>(
-    request: http::Request<Body>,
-    bytes_max: usize,
-    method: impl FnOnce(Request<Streaming<Q>>) -> F,
-) -> Result<http::Response<Body>, Infallible>
-where
-    Q: Message + Default + Send + Sync + 'static,
-    A: Message + Send + Sync + 'static,
-    S: Stream<Item = Result<A, Status>> + Send + Unpin + 'static,
-    F: Future<Output = Result<Response<S>, Status>>,
-{
-    serve(request, bytes_max, method).await
-}
-
 #[cfg(test)]
 mod tests {
     use highwater_wire::v1::{self, produce_stream_request::Message as Kind};

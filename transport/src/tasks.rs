@@ -25,10 +25,6 @@ pub struct RepollOnce {
     waker: Waker,
 }
 
-/// The former name of [`RepollOnce`].
-#[deprecated(note = "renamed to `RepollOnce`")]
-pub type PolledAgain = RepollOnce;
-
 #[derive(Debug)]
 struct WakeState {
     state: AtomicU8,

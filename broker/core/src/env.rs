@@ -121,7 +121,6 @@ impl Tasks {
 
     /// Like [`Self::spawn_blocking`], but type-erased, so that the task code is compiled only once.
     /// The work starts immediately, and continues if the future is dropped.
-    #[doc(hidden)]
     pub fn run_blocking<F, T>(&self, work: F) -> BoxFuture<'static, Result<T, JoinError>>
     where
         F: FnOnce() -> T + Send + 'static,

@@ -281,7 +281,6 @@ pub enum BrokerError {
     },
     /// The broker's own form of [`Self::Overloaded`] for a limit on what the cluster holds.
     /// Released functions never return it.
-    #[doc(hidden)]
     #[error("overloaded: {} is at its limit of {limit}{}", .kind.description(), .kind.advice())]
     Capacity {
         /// The limit that was reached.
@@ -328,7 +327,6 @@ pub enum BrokerError {
     },
     /// The broker's own form of [`Self::InvalidArgument`] for an argument with a specific Kafka
     /// error code. Released functions never return it.
-    #[doc(hidden)]
     #[error("{field}: {why}")]
     Argument {
         /// What was rejected.
@@ -363,26 +361,22 @@ pub enum BrokerError {
 
 impl BrokerError {
     /// The error for a member that another process or stream has replaced.
-    #[doc(hidden)]
     pub fn member_replaced() -> Self {
         Self::MemberFenced { cause: "REPLACED", why: "another stream replaced this member" }
     }
 
     /// The error for a transaction whose offsets are from a partition's former owner.
-    #[doc(hidden)]
     pub fn partition_reassigned() -> Self {
         let why = "it no longer owns a partition whose offset it sent in a transaction";
         Self::MemberFenced { cause: "REASSIGNED", why }
     }
 
     /// Whether the reason is `INVALID_ARGUMENT`, with or without an [`Argument`].
-    #[doc(hidden)]
     pub fn is_invalid_argument(&self) -> bool {
         matches!(self, Self::InvalidArgument { .. } | Self::Argument { .. })
     }
 
     /// Whether a limit on load or a [`CapacityLimit`] was reached.
-    #[doc(hidden)]
     pub fn is_at_limit(&self) -> bool {
         matches!(self, Self::Overloaded { .. } | Self::Capacity { .. })
     }

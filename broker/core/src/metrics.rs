@@ -256,7 +256,6 @@ impl Metrics {
 
     /// Creates the metrics of a broker that was built from `commit`. Compact metrics have no series
     /// for single partitions (`metrics.compact`).
-    #[doc(hidden)]
     pub fn for_broker(series_max: u32, is_compact: bool, commit: &'static str) -> Self {
         let mut metrics = Self {
             registry: Registry::with_prefix(PREFIX),
@@ -558,21 +557,9 @@ impl Metrics {
         self.clock_untrusted.set(is_untrusted.into());
     }
 
-    /// The former name of [`Metrics::set_clock_untrusted`].
-    #[deprecated(note = "renamed to `set_clock_untrusted`")]
-    pub fn clock_doubted(&self, is_doubted: bool) {
-        self.set_clock_untrusted(is_doubted);
-    }
-
     /// Returns whether the wall clock is distrusted.
     pub fn is_clock_untrusted(&self) -> bool {
         self.clock_untrusted.get() != 0
-    }
-
-    /// The former name of [`Metrics::is_clock_untrusted`].
-    #[deprecated(note = "renamed to `is_clock_untrusted`")]
-    pub fn is_clock_doubted(&self) -> bool {
-        self.is_clock_untrusted()
     }
 
     /// Counts elections started by local replicas.
@@ -620,7 +607,6 @@ impl Metrics {
     }
 
     /// Counts records that a consumer's filter rejected.
-    #[doc(hidden)]
     pub fn filtered_out(&self, records: u64) {
         self.fetch_filtered_records.inc_by(records);
     }
@@ -661,13 +647,11 @@ impl Metrics {
     }
 
     /// Returns the number of records that this node has sent to readers.
-    #[doc(hidden)]
     pub fn fetched_records(&self) -> u64 {
         self.fetch_records.get()
     }
 
     /// Returns the number of entries that this node has appended to its logs.
-    #[doc(hidden)]
     pub fn appended_entries(&self) -> u64 {
         self.append_entries.get()
     }

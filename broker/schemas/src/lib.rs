@@ -130,7 +130,7 @@ impl Schema {
         Parsed::parse_lenient(schema_type, text, imports).map(Self)
     }
 
-    /// Names what keeps nodes below feature level 7 from parsing this schema, if anything does.
+    /// Names the syntax in this schema that not every parser accepts, if it has any.
     #[doc(hidden)]
     pub fn new_syntax(&self) -> Option<&'static str> {
         self.0.new_syntax()

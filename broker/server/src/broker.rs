@@ -20,6 +20,7 @@ use crate::cluster::peer::PeerEvents;
 use crate::cluster::peer::PeerStreams;
 use crate::cluster::{
     FEATURE_LEVEL, Node, NodeConfig, NodeDeps, NodeExtensions, NodeId, StartError,
+    may_need_migration,
 };
 use crate::config::{
     BoundAddresses, Config, DEFAULT_LISTENER, KAFKA_PREFIX, SCHEMA_LISTENER, WEB_LISTENER,
@@ -173,10 +174,12 @@ impl Broker {
         )?;
         let traces = Arc::new(traces);
         let tasks = Tasks::new(tokio::runtime::Handle::current());
-        if config.tls_stage().is_transitional() {
-            Preflight::gather(&config, tls.nodes.clone(), tasks.clone())
-                .await
-                .check_authorization()?;
+        if config.tls_stage().is_transitional()
+            || may_need_migration(&options.disk, &config.node.data_dir)
+        {
+            let preflight = Preflight::gather(&config, tls.nodes.clone(), tasks.clone()).await;
+            preflight.check_versions()?;
+            preflight.check_authorization()?;
         }
         let (sockets, http_socket) = Sockets::bind(&config).await?;
         let addresses = sockets.addresses()?;

@@ -35,6 +35,7 @@ mod lost_journals;
 mod malformed_http2;
 mod membership;
 mod merged_health;
+mod migration;
 mod mirrors;
 pub(crate) mod nodes;
 mod open_files;

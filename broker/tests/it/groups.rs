@@ -437,8 +437,9 @@ async fn coordinator_with_older_metadata_than_its_predecessor_waits() {
     let before = a.assigned(2, 0).await;
     a.commit(&before[0], 5).await;
     // Simulate a previous coordinator that had newer metadata.
-    let ahead = broker.node().view().metadata_index + 30;
-    let partitions = broker.node().view().topics["__consumer_offsets"].partitions.len();
+    let ahead = broker.node().shared_view().metadata_index + 30;
+    let partitions =
+        broker.node().shared_view().topics.get("__consumer_offsets").unwrap().partitions.len();
     let partition = partition_for_key(b"billing", u32::try_from(partitions).unwrap());
     let (_, offsets) = broker.node().route("__consumer_offsets", "", partition).unwrap();
     let subject = Some(internal::group_key::Subject::Seen(internal::SeenKey {}));
@@ -453,13 +454,13 @@ async fn coordinator_with_older_metadata_than_its_predecessor_waits() {
     drop(broker);
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
     soon("readiness", broker.wait_ready()).await;
-    assert!(broker.node().view().metadata_index < ahead);
+    assert!(broker.node().shared_view().metadata_index < ahead);
     let clients = Clients::connect(broker.client_addr());
     let background = clients.clone();
     let runtime = tokio::runtime::Handle::current();
     let pending = runtime.spawn(async move { fetch_offsets(&background, "billing").await });
     let mut topics = 0;
-    while broker.node().view().metadata_index < ahead {
+    while broker.node().shared_view().metadata_index < ahead {
         assert!(!pending.is_finished(), "the coordinator responded with stale metadata");
         clients.create_topic(&format!("other-{topics}"), 1).await;
         topics += 1;
@@ -578,7 +579,11 @@ async fn offsets_survive_compaction_and_a_restart() {
     // Create the offsets topic as the broker would, but with the smallest segment size.
     let config = [("cleanup.policy", "compact"), ("segment.bytes", "1048576")]
         .map(|(key, value)| (key.to_owned(), value.to_owned()));
-    broker.node().create_topic("__consumer_offsets", 1, 1, config.into()).await.unwrap();
+    broker
+        .node()
+        .create_assigned_topic("__consumer_offsets", 1, 1, Vec::new(), config.into())
+        .await
+        .unwrap();
     let commit = |group: &str, partition, offset| v1::CommitOffsetsRequest {
         group: group.to_owned(),
         offsets: vec![v1::CommittedOffset {

@@ -59,7 +59,7 @@ impl TieredBroker {
     pub(crate) async fn offload(&self, topic: &str) {
         enable_tiering(&self.clients, topic).await;
         let node = self.broker.broker.node();
-        for partition in &node.view().topics[topic].partitions {
+        for partition in &node.shared_view().topics.get(topic).unwrap().partitions {
             let replica = node.replica(partition.group).unwrap();
             let is_offloaded = async || replica.local_start_offset() == replica.stable_offset();
             until("the local start to reach the stable offset", is_offloaded).await;

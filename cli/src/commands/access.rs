@@ -20,7 +20,8 @@ pub(crate) async fn run_auth(session: &Session, subcommand: Auth) -> Result<(), 
         Auth::Status => {
             let (auth, principal) =
                 session.with_timeout("reading the authorization state", admin.auth()).await?;
-            let view = AuthView::new(auth, principal, acl::caller_groups(session, &admin).await?);
+            let groups = session.with_timeout("reading the caller's groups", admin.caller_groups());
+            let view = AuthView::new(auth, principal, groups.await?);
             return output::show(session.format(), &view, |view| {
                 let groups = view
                     .groups

@@ -15,7 +15,7 @@ pub(crate) async fn run(session: &Session, subcommand: Acl) -> Result<(), Failur
     match subcommand {
         Acl::Add { rules } => {
             let acls = rules.to_acls();
-            let created = async { admin.create_acls(&acls).await.map_err(acl::failure) };
+            let created = admin.create_acls(&acls);
             session.with_timeout("adding rules", created).await?;
             warn_of_ineffective_rules(
                 session,
@@ -48,7 +48,7 @@ pub(crate) async fn run(session: &Session, subcommand: Acl) -> Result<(), Failur
                 return Err(Failure::new(Exit::NotFound, message)
                     .hint("'broker-cli acl list' shows the rules"));
             }
-            let deleted = async { admin.delete_acls(&acls).await.map_err(acl::failure) };
+            let deleted = admin.delete_acls(&acls);
             session.with_timeout("removing rules", deleted).await?;
             show(session, acls)
         }
@@ -65,14 +65,7 @@ pub(super) async fn warn_of_ineffective_rules(
     principals.retain(|principal| !principal.starts_with(acl::USER_PREFIX));
     principals.sort_unstable();
     principals.dedup();
-    let checked = async {
-        match admin.check_principals(&principals).await {
-            Err(error) if acl::is_unsupported(&error) => {
-                Ok(vec!["this broker's version matches only rules for users".to_owned()])
-            }
-            checked => checked,
-        }
-    };
+    let checked = admin.check_principals(&principals);
     // The command itself may have succeeded, so a failed check must not fail it.
     let warnings = session.with_timeout("checking the principals", checked).await;
     let unchecked = |_| vec!["cannot check whether rules for groups are in effect".to_owned()];
@@ -81,37 +74,9 @@ pub(super) async fn warn_of_ineffective_rules(
     }
 }
 
-/// Returns the groups in the caller's token. Older brokers read none.
-pub(super) async fn caller_groups(
-    session: &Session,
-    admin: &Admin,
-) -> Result<Vec<String>, Failure> {
-    let read = async {
-        match admin.caller_groups().await {
-            Err(error) if acl::is_unsupported(&error) => Ok(Vec::new()),
-            read => read,
-        }
-    };
-    session.with_timeout("reading the caller's groups", read).await
-}
-
 /// Returns every rule, sorted.
 pub(super) async fn list(session: &Session, admin: &Admin) -> Result<Vec<client::Acl>, Failure> {
-    list_if_supported(session, admin).await?.ok_or_else(acl::unsupported)
-}
-
-/// Returns every rule, or `None` if the broker predates the ACL service.
-pub(super) async fn list_if_supported(
-    session: &Session,
-    admin: &Admin,
-) -> Result<Option<Vec<client::Acl>>, Failure> {
-    let listed = async {
-        match admin.acls().await {
-            Err(error) if acl::is_unsupported(&error) => Ok(None),
-            listed => listed.map(Some),
-        }
-    };
-    session.with_timeout("listing rules", listed).await
+    session.with_timeout("listing rules", admin.acls()).await
 }
 
 fn show(session: &Session, acls: Vec<client::Acl>) -> Result<(), Failure> {
@@ -178,7 +143,7 @@ pub(super) async fn explain(
     let principals = check.groups.iter().map(|name| [acl::GROUP_PREFIX, name].concat());
     warn_of_ineffective_rules(session, admin, principals.chain([check.principal.clone()])).await;
     let checks = [check];
-    let checked = async { admin.check_acls(&checks).await.map_err(acl::failure) };
+    let checked = admin.check_acls(&checks);
     let decision = session.with_timeout("evaluating the rules", checked).await?.remove(0);
     let rule = |acl: &client::Acl| format!("{}: {}", printable(&acl.principal), acl::describe(acl));
     let why = match (&decision.allowed_by, decision.denied_by.as_slice()) {

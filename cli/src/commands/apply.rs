@@ -13,7 +13,6 @@ pub(super) mod users;
 
 use std::collections::BTreeMap;
 
-use highwater_client::feature_level;
 use highwater_client::{Acl, Admin, Client, NewTopic, TopicListing, inspection};
 
 use self::dry_run::Checks;
@@ -81,9 +80,6 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     }
     if !prune {
         steps.retain(|step| step.change != Change::Remove);
-    }
-    if let Some(step) = steps.iter().find(|step| matches!(step.action, Action::Unsupported)) {
-        return Err(acl::unsupported().context(&format!("removing {}", step.what)));
     }
     let width = width(&steps);
     confirm_losses(session, &steps).await?;
@@ -255,7 +251,6 @@ async fn plan(
     steps.extend(schedules);
     steps.extend(users::plan(session, admin, manifest).await?);
     if let Some(desired) = manifest.balancing {
-        session.require_feature_level(admin, "'balancing'", feature_level::BALANCE).await?;
         steps.extend(Step::balancing(balance::mode(session, admin).await?, desired));
     }
     for name in existing.keys().filter(|name| !manifest.topics.contains_key(**name)) {
@@ -434,14 +429,10 @@ async fn execute(session: &Session, client: &Client, batch: &[Step]) -> Result<(
             }
             Ok(())
         }
-        Action::Unsupported => Err(acl::unsupported().context(&context)),
         Action::Grant(name, right) => {
             session.with_timeout(&context, admin.grant(name, right)).await
         }
         Action::SetQuota(quota) => session.with_timeout(&context, admin.set_quota(quota)).await,
-        Action::Revoke(name, right) => {
-            session.with_timeout(&context, admin.withdraw(name, right)).await
-        }
     }
 }
 

@@ -8,7 +8,7 @@ mod prune;
 mod restore;
 mod schedules;
 
-use highwater_client::{Admin, Auth, Code, Right};
+use highwater_client::{Admin, Auth, Right};
 
 pub(super) use self::restore::restore_topic;
 use super::{Session, report};
@@ -59,14 +59,8 @@ pub(super) async fn enforces_permissions(
     session: &Session,
     admin: &Admin,
 ) -> Result<bool, Failure> {
-    let auth = async {
-        match admin.auth().await {
-            // The first release has no authorization.
-            Err(error) if error.code() == Code::Unimplemented => Ok(false),
-            auth => auth.map(|(state, _)| state == Auth::On),
-        }
-    };
-    session.with_timeout("checking permissions", auth).await
+    let (auth, _) = session.with_timeout("checking permissions", admin.auth()).await?;
+    Ok(auth == Auth::On)
 }
 
 /// Whether the caller lacks `permission`. Returns false if the resource name cannot be written as a

@@ -1,7 +1,6 @@
 //! `cluster balance` and `cluster rebalance`.
 
 use highwater_client::balance::{Balance, MoveProgress, MoveTotal, describe_reason};
-use highwater_client::feature_level;
 use highwater_client::{Admin, quantity};
 
 use super::Session;
@@ -100,7 +99,6 @@ fn move_row(progress: &MoveProgress) -> [String; 7] {
 
 pub(crate) async fn set_mode(session: &Session, mode: BalanceMode) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    session.require_feature_level(&admin, "automatic balancing", feature_level::BALANCE).await?;
     let changed = admin.set_balance(mode == BalanceMode::On);
     session.with_timeout(&format!("turning balancing {mode}"), changed).await?;
     let text = match mode {
@@ -150,7 +148,7 @@ pub(crate) async fn rebalance(session: &Session, execute: bool) -> Result<(), Fa
     let plan = session.with_timeout(context, admin.rebalance(execute)).await;
     let plan = PlanView::from(plan.map_err(|failure| hint_on_timeout(failure, hint))?);
     if plan.moves.is_empty() {
-        // A plan skips the partitions that are moving. An older broker cannot count them.
+        // A plan skips the partitions that are moving.
         let moving = read(session, &admin).await.map_or(0, |balance| balance.moving());
         return output::show(session.format(), &plan, |_| match moving {
             0 => "already balanced, nothing to move\n".to_owned(),

@@ -1,9 +1,9 @@
 //! `cluster info`, `members`, `transfer-leader`, `move`, `replace-replica` and `health --readyz`.
 
 use bytes::Bytes;
+use highwater_client::Admin;
 use highwater_client::balance::NodeCondition;
 use highwater_client::dry_run::DryRun;
-use highwater_client::{Admin, AdminError, reason};
 use highwater_transport::http1::{Connection, Error};
 use http::{Request, StatusCode, header};
 use serde_json::json;
@@ -76,13 +76,11 @@ pub(crate) async fn members(session: &Session, none_at: &[String]) -> Result<(),
     failure.map_or(Ok(()), Err)
 }
 
-/// Returns no conditions if they cannot be read, because any user of any version may list the nodes.
+/// Returns no conditions if they cannot be read, because any user may list the nodes.
 async fn known_conditions(session: &Session, admin: &Admin) -> Vec<NodeCondition> {
     let conditions = session.with_timeout("reading votes and free space", admin.node_conditions());
     conditions.await.unwrap_or_else(|failure| {
-        if !failure.has_reason(reason::UNIMPLEMENTED) {
-            output::notice(&format!("warning: {}", failure.message()));
-        }
+        output::notice(&format!("warning: {}", failure.message()));
         Vec::new()
     })
 }
@@ -197,7 +195,7 @@ pub(crate) async fn replace_replica(
     output::data(session.format(), &json!({"topic": topic, "partition": partition, "node": node}))
 }
 
-/// Fails as the real request would. Only warns if the broker is too old to check it.
+/// Fails as the real request would.
 pub(super) async fn check_cluster_change(
     session: &Session,
     admin: &Admin,
@@ -207,19 +205,10 @@ pub(super) async fn check_cluster_change(
     let check = async {
         match admin.dry_run(change).await.map(|outcome| outcome.rejection) {
             Ok(None) => Ok(()),
-            Ok(Some((_, error))) | Err(error) if is_unknown_change(&error) => {
-                output::notice("warning: brokers before version 0.6.0 cannot check this change");
-                Ok(())
-            }
             Ok(Some((_, error))) | Err(error) => Err(error),
         }
     };
     session.with_timeout(context, check).await
-}
-
-fn is_unknown_change(error: &AdminError) -> bool {
-    let field = error.refusal().and_then(|refusal| refusal.metadata.get("field"));
-    error.reason() == reason::UNIMPLEMENTED || field.is_some_and(|field| field == "request")
 }
 
 #[cfg(test)]

@@ -120,7 +120,6 @@ async fn confirm_selection(
         return Ok(selected);
     }
     let counted = count_letters(session, admin, selected.clone()).await;
-    // Older brokers can redrive letters, but not list them.
     let (count, ends) = counted.map_err(|it| it.and_hint("--yes skips the count"))?;
     if count > 0 {
         session.confirm(&format!("{verb} {}", output::count(count, "dead letter")))?;

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use highwater_client::feature_level;
 use highwater_client::{Admin, AdminError, PartitionDescription, reason, timestamp};
 use serde::Serialize;
 
@@ -138,7 +137,6 @@ async fn warn_if_needed(session: &Session, admin: &Admin, node: u64) {
 
 async fn connect(session: &Session) -> Result<Admin, Failure> {
     let admin = session.connect().await?.admin();
-    session.require_feature_level(&admin, "draining a node", feature_level::BALANCE).await?;
     Ok(admin)
 }
 

@@ -6,18 +6,16 @@ mod subjects;
 
 use std::collections::BTreeSet;
 
-use highwater_client::feature_level;
 use highwater_client::schema::Compatibility;
-use highwater_client::shell::printable;
 use highwater_client::{Auth, Client, Quota, Right};
 
 use super::Session;
 use super::apply::users::access_state;
 use super::balance;
 use super::mirror::list_active;
-use super::queue::{definitions_if_supported, share_group_configs};
+use super::queue::{definitions, share_group_configs};
 use super::quota::all_quotas;
-use super::schema::read::{all_if_supported, registry_settings};
+use super::schema::read::{self, registry_settings};
 use crate::acl::{self, AclEntry};
 use crate::args::BalanceMode;
 use crate::failure::Failure;
@@ -57,7 +55,7 @@ async fn read(session: &Session, client: &Client) -> Result<Manifest, Failure> {
         };
         manifest.topics.insert(topic.name, entry);
     }
-    for queue in definitions_if_supported(session, admin).await? {
+    for queue in definitions(session, admin).await? {
         if queue.is_topic_deleted {
             notice(&format!("warning: queue '{}' is omitted: its topic was deleted", queue.name));
             continue;
@@ -70,13 +68,13 @@ async fn read(session: &Session, client: &Client) -> Result<Manifest, Failure> {
         manifest.share_groups.insert(group, ShareGroupEntry { config });
     }
     schedules::add(session, admin, &mut manifest).await?;
-    let registry = all_if_supported(session, admin, &schemas).await?;
+    let registry = read::registry(&schemas).await?;
     if !registry.is_empty() {
         let settings = session.with_timeout("reading schema settings", registry_settings(&schemas));
         let level = settings.await?.map_or(Compatibility::Backward, |it| it.compatibility);
         subjects::add(&mut manifest, &registry, level);
     }
-    add_users_and_rules(&mut manifest, &access)?;
+    add_users_and_rules(&mut manifest, &access);
     for quota in all_quotas(session, admin).await? {
         add_quota(&mut manifest, quota);
     }
@@ -84,17 +82,14 @@ async fn read(session: &Session, client: &Client) -> Result<Manifest, Failure> {
     // Omit `open`: it is the default for a new cluster, and applying it would turn authorization
     // off on an existing one.
     manifest.auth = (auth != Auth::Open).then(|| auth.into());
-    let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
-    if cluster.broker.feature_level >= feature_level::BALANCE {
-        // A new cluster has it on.
-        let mode = balance::mode(session, admin).await?;
-        manifest.balancing = Some(mode).filter(|it| *it == BalanceMode::Off);
-    }
+    // A new cluster has it on.
+    let mode = balance::mode(session, admin).await?;
+    manifest.balancing = Some(mode).filter(|it| *it == BalanceMode::Off);
     Ok(manifest)
 }
 
 /// Writes rules as permissions under `may` where that is exact, and all others under `acls`.
-fn add_users_and_rules(manifest: &mut Manifest, access: &AccessState) -> Result<(), Failure> {
+fn add_users_and_rules(manifest: &mut Manifest, access: &AccessState) {
     let mut remaining: BTreeSet<_> = access.acls.iter().collect();
     for user in access.users.values() {
         let is_exact = |right: &&Right| {
@@ -104,11 +99,6 @@ fn add_users_and_rules(manifest: &mut Manifest, access: &AccessState) -> Result<
                 && access.has(&user.name, right)
         };
         let may: Vec<&Right> = user.rights.iter().filter(is_exact).collect();
-        let is_incomplete = !user.other_rights.is_empty() || may.len() < user.rights.len();
-        if is_incomplete && !access.has_acl_service {
-            let context = format!("exporting the rules of user {}", printable(&user.name));
-            return Err(acl::unsupported().context(&context));
-        }
         for acl in may.iter().flat_map(|right| right.acls(&user.name)) {
             remaining.remove(&acl);
         }
@@ -117,7 +107,6 @@ fn add_users_and_rules(manifest: &mut Manifest, access: &AccessState) -> Result<
         manifest.users.insert(user.name.clone(), entry);
     }
     manifest.acls = remaining.into_iter().cloned().map(AclEntry).collect();
-    Ok(())
 }
 
 fn add_quota(manifest: &mut Manifest, quota: Quota) {

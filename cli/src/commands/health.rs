@@ -13,7 +13,7 @@ use highwater_client::health::{
     cluster_finding,
 };
 use highwater_client::inspection::{Attention, is_risk};
-use highwater_client::{Admin, HealthCheck, escape, reason};
+use highwater_client::{Admin, HealthCheck, escape};
 use indicatif::ProgressBar;
 use serde::Serialize;
 
@@ -187,11 +187,7 @@ async fn look_for_risks(
     let mut last = None;
     let is_complete = async {
         loop {
-            let mut attention = match look().await {
-                Ok(attention) => attention,
-                // An older broker has nothing to check.
-                Err(failure) => return failure.has_reason(reason::UNIMPLEMENTED),
-            };
+            let Ok(mut attention) = look().await else { return false };
             let is_complete = !has_unchecked(&attention);
             attention.findings.retain(|finding| is_risk(&finding.kind));
             attention.omitted = 0;

@@ -113,7 +113,7 @@ pub(super) async fn preview_queue_creation(admin: &Admin, queue: NewQueue) -> Op
         Err(failure) if is_callers_mistake(&failure) => return None,
         Err(failure) => {
             let summary = "lets the queue delete an unknown number of events from its topic";
-            without_counts(summary.to_owned(), "0.5.0", &failure)
+            without_counts(summary.to_owned(), &failure)
         }
     };
     Some(preview).filter(is_destructive)
@@ -151,20 +151,11 @@ pub(super) async fn in_time<T>(
 
 /// Returns an incomplete preview that explains why the broker has sent none.
 pub(super) fn unchecked(change: &Change, failure: &Failure) -> LossPreview {
-    let version = match change {
-        Change::UpdateQueue { .. } | Change::SeekQueue { .. } | Change::ResetOffsets { .. } => {
-            "0.5.0"
-        }
-        _ => "0.4.0",
-    };
-    without_counts(uncounted_summary(change), version, failure)
+    without_counts(uncounted_summary(change), failure)
 }
 
-fn without_counts(summary: String, needed_version: &str, failure: &Failure) -> LossPreview {
-    let why = match failure.has_reason(reason::UNIMPLEMENTED) {
-        true => format!("the broker is older than version {needed_version}"),
-        false => failure.message().to_owned(),
-    };
+fn without_counts(summary: String, failure: &Failure) -> LossPreview {
+    let why = failure.message();
     let mut preview = LossPreview::default();
     preview.summary = summary;
     // The change itself reports a mistake.

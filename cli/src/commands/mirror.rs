@@ -4,7 +4,7 @@ mod switch;
 
 use highwater_client::mirror::{Mirror, MirroredTopic};
 use highwater_client::shell;
-use highwater_client::{Admin, escape, quantity, reason, topic_patterns};
+use highwater_client::{Admin, escape, quantity, topic_patterns};
 use serde_json::json;
 
 use super::{Session, report};
@@ -62,12 +62,10 @@ pub(crate) async fn run(session: &Session, subcommand: args::Mirror) -> Result<(
     }
 }
 
-/// Lists the mirrors that have not stopped; none if the cluster is too old to have any.
+/// Lists the mirrors that have not stopped.
 pub(super) async fn list_active(session: &Session, admin: &Admin) -> Result<Vec<Mirror>, Failure> {
-    match session.with_timeout("listing mirrors", admin.list_mirrors()).await {
-        Err(failure) if failure.has_reason(reason::UNIMPLEMENTED) => Ok(Vec::new()),
-        listed => Ok(listed?.into_iter().filter(|it| !it.is_stopped()).collect()),
-    }
+    let listed = session.with_timeout("listing mirrors", admin.list_mirrors()).await?;
+    Ok(listed.into_iter().filter(|it| !it.is_stopped()).collect())
 }
 
 async fn describe(session: &Session, admin: &Admin, name: &str) -> Result<Mirror, Failure> {

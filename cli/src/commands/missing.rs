@@ -11,7 +11,6 @@ use highwater_client::{AclCheck, Admin, Auth, FetchOptions, Fetched, Start, reas
 use self::report::Report;
 use self::tally::Tally;
 use super::Session;
-use crate::acl;
 use crate::failure::Failure;
 use crate::output::{self, notice};
 
@@ -33,7 +32,7 @@ pub(super) async fn run(
     let checks: Vec<AclCheck> = tally.checks().into_iter().collect();
     let mut decisions = BTreeMap::new();
     for checks in checks.chunks(CHECKS_PER_CALL) {
-        let checked = async { admin.check_acls(checks).await.map_err(acl::failure) };
+        let checked = admin.check_acls(checks);
         let checked = session.with_timeout("evaluating the rules", checked).await?;
         decisions.extend(checks.iter().cloned().zip(checked));
     }

@@ -6,13 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
 use highwater_client::dead_letters::Letters;
-use highwater_client::feature_level;
 use highwater_client::inspection::{Change, LossPreview};
 use highwater_client::queue::{
     Browse, MessageFilter, MessageSelection, MessageState, NewQueue, Queue,
 };
 use highwater_client::views::queue::ChangedCountView;
-use highwater_client::{Admin, Code, Start, reason};
+use highwater_client::{Admin, Start, reason};
 use serde_json::json;
 
 use super::losses::{self, confirm_loss};
@@ -137,27 +136,9 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
     }
 }
 
-/// Returns whether the cluster's feature level includes queues.
-pub(super) async fn has_queues(session: &Session, admin: &Admin) -> Result<bool, Failure> {
-    let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
-    Ok(cluster.broker.feature_level >= feature_level::QUEUES)
-}
-
-/// Returns the queues that the caller may see; none if the cluster is too old to have any.
-pub(super) async fn definitions_if_supported(
-    session: &Session,
-    admin: &Admin,
-) -> Result<Vec<Queue>, Failure> {
-    if !has_queues(session, admin).await? {
-        return Ok(Vec::new());
-    }
-    let listing = async {
-        match admin.queue_definitions().await {
-            Err(error) if error.code() == Code::Unimplemented => Ok(Vec::new()),
-            listed => listed,
-        }
-    };
-    session.with_timeout("listing queues", listing).await
+/// Returns the queues that the caller may see.
+pub(super) async fn definitions(session: &Session, admin: &Admin) -> Result<Vec<Queue>, Failure> {
+    session.with_timeout("listing queues", admin.queue_definitions()).await
 }
 
 /// Returns the configurations of the share groups that the caller may see, by group; none if the
@@ -166,10 +147,7 @@ pub(super) async fn share_group_configs(
     session: &Session,
     admin: &Admin,
 ) -> Result<BTreeMap<String, BTreeMap<String, String>>, Failure> {
-    match has_queues(session, admin).await? {
-        true => session.with_timeout("listing share groups", admin.share_group_configs()).await,
-        false => Ok(BTreeMap::new()),
-    }
+    session.with_timeout("listing share groups", admin.share_group_configs()).await
 }
 
 /// Returns the share group that reads a queue: `GROUP` for `GROUP:TOPIC`, or else the queue's name.
@@ -238,8 +216,6 @@ async fn describe(session: &Session, name: &str) -> Result<(), Failure> {
                 let stalls = attention.findings.iter().filter(|it| it.kind == "queue_stalled");
                 stalls.filter(|it| it.name == name).for_each(|it| notice(&it.text));
             }
-            // The description is complete without the finding, which older brokers lack.
-            Err(failure) if failure.has_reason(reason::UNIMPLEMENTED) => {}
             Err(failure) => notice(failure.message()),
         }
     }

@@ -6,9 +6,8 @@
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
-use highwater_client::feature_level;
 use highwater_client::inspection::{Change, DEAD_LETTER_KEYS, DESTRUCTIVE_QUEUE_KEYS, LossPreview};
-use highwater_client::queue::{Browse, MessageState, Queue, WaitingMessages};
+use highwater_client::queue::{Queue, WaitingMessages};
 use highwater_client::{Admin, AdminError, escape};
 
 use super::{Session, losses};
@@ -18,8 +17,6 @@ use crate::output::{self, notice};
 const FILTER: &str = "filter";
 /// The kind of the finding that counts the messages which a new filter does not match.
 const UNMATCHED_KIND: &str = "unmatched_messages";
-/// The most messages that brokers list in one page.
-const PAGE_MESSAGES_MAX: u32 = 1_000;
 
 /// The waiting messages that a new filter does not match. The default is exactly none.
 #[derive(Clone, Copy, Debug, Default)]
@@ -53,7 +50,7 @@ pub(crate) struct QueueUpdate {
     name: String,
     set: Vec<(String, String)>,
     unset: Vec<String>,
-    /// `None` if the change needs no decision, or the cluster can only discard.
+    /// `None` if the change needs no decision.
     waiting: Option<WaitingMessages>,
     unmatched: Unmatched,
     /// The queue after the change, if the preview has needed that.
@@ -131,7 +128,10 @@ impl QueueUpdate {
             }
         }
         if sets_filter {
-            update.decide_waiting(session, admin, filter, discards_waiting).await?;
+            update.waiting = Some(match discards_waiting {
+                true => WaitingMessages::Discard,
+                false => WaitingMessages::Keep,
+            });
         }
         Ok(Self { planned: Some(planned), ..update })
     }
@@ -166,45 +166,7 @@ impl QueueUpdate {
         session.with_timeout(&format!("changing '{}'", self.name), planned).await
     }
 
-    /// Decides what happens to the messages that `filter` does not match.
-    async fn decide_waiting(
-        &mut self,
-        session: &Session,
-        admin: &Admin,
-        filter: &str,
-        discards_waiting: bool,
-    ) -> Result<(), Failure> {
-        let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
-        let level = cluster.broker.feature_level;
-        if level >= feature_level::KEPT_FILTERS {
-            self.waiting = Some(match discards_waiting {
-                true => WaitingMessages::Discard,
-                false => WaitingMessages::Keep,
-            });
-            return Ok(());
-        }
-        if self.unmatched.is_partial
-            && self.unmatched.count == 0
-            && let Ok(count) = losses::in_time(count_by_listing(admin, &self.name, filter)).await
-        {
-            self.unmatched = Unmatched { count, is_partial: false };
-        }
-        if discards_waiting || self.unmatched.is_none() {
-            self.waiting = Some(WaitingMessages::Discard);
-            return Ok(());
-        }
-        let message = format!(
-            "nothing was changed: this would discard {}; keeping them needs feature level \
-             {}, and the cluster is at {level}",
-            self.unmatched.describe(&self.name),
-            feature_level::KEPT_FILTERS
-        );
-        Err(Failure::error(message).hint(
-            "let workers finish them, add --discard-waiting, or upgrade all nodes and run 'broker-cli cluster finalize'",
-        ))
-    }
-
-    /// What happens to the waiting messages, if the change needs a decision that the cluster offers.
+    /// What happens to the waiting messages, if the change needs a decision.
     pub(crate) fn waiting(&self) -> Option<WaitingMessages> {
         self.waiting
     }
@@ -280,37 +242,4 @@ impl QueueUpdate {
             None => admin.update_queue(&self.name, set, unset).await,
         }
     }
-}
-
-/// Counts the messages that `filter` would pass over, on brokers that cannot count them.
-async fn count_by_listing(admin: &Admin, queue: &str, filter: &str) -> Result<u64, AdminError> {
-    let before = list_unfailed(admin, Browse::new(queue)).await?;
-    let matching = list_unfailed(admin, Browse::new(queue).filter(filter)).await?;
-    if before.is_subset(&matching) {
-        return Ok(0);
-    }
-    // A message that was finished meanwhile is missing from the matches too.
-    let after = list_unfailed(admin, Browse::new(queue)).await?;
-    Ok(before.difference(&matching).filter(|it| after.contains(*it)).count() as u64)
-}
-
-/// Returns the partitions and offsets of the selected messages to which a filter applies.
-async fn list_unfailed(
-    admin: &Admin,
-    selection: Browse,
-) -> Result<BTreeSet<(u32, i64)>, AdminError> {
-    let (mut listed, mut next) = (BTreeSet::new(), Some(selection.page_size(PAGE_MESSAGES_MAX)));
-    while let Some(selection) = next {
-        let page = admin.browse_queue(selection).await?;
-        for (message, _) in page.messages {
-            let failures = message
-                .delivery_count
-                .saturating_sub(u32::from(message.state == MessageState::InFlight));
-            if failures == 0 {
-                listed.insert((message.partition, message.offset));
-            }
-        }
-        next = page.next;
-    }
-    Ok(listed)
 }

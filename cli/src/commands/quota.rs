@@ -7,7 +7,6 @@ use highwater_client::{Admin, Quota};
 use serde_json::json;
 
 use super::Session;
-use crate::acl::is_unsupported;
 use crate::args::{self, ClientArgs, ClientQuota};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, human_bytes, notice, or_dash, table};
@@ -17,12 +16,7 @@ use crate::views::{ClientQuotaView, QuotaView};
 pub(crate) async fn run(session: &Session, subcommand: args::Quota) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
     match subcommand {
-        args::Quota::Set { user, limits } => {
-            // Older brokers replace the whole quota, so send the other limits too.
-            let listed = user_quotas(session, &admin).await?;
-            let known = listed.into_iter().find(|quota| quota.user == user);
-            set(session, &admin, known.unwrap_or_else(|| Quota::new(user)), &limits).await
-        }
+        args::Quota::Set { user, limits } => set(session, &admin, Quota::new(user), &limits).await,
         args::Quota::Unset { user } => {
             if !user_quotas(session, &admin).await?.iter().any(|quota| quota.user == user) {
                 return Err(Failure::new(Exit::NotFound, format!("'{user}' has no quota"))
@@ -141,14 +135,7 @@ async fn user_quotas(session: &Session, admin: &Admin) -> Result<Vec<Quota>, Fai
 }
 
 async fn client_quotas(session: &Session, admin: &Admin) -> Result<Vec<Quota>, Failure> {
-    let listed = async {
-        match admin.client_quotas().await {
-            // A cluster cannot store any while one of its nodes is too old to list them.
-            Err(error) if is_unsupported(&error) => Ok(Vec::new()),
-            listed => listed,
-        }
-    };
-    session.with_timeout("listing quotas", listed).await
+    session.with_timeout("listing quotas", admin.client_quotas()).await
 }
 
 fn user_table(quotas: &[QuotaView]) -> String {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_client::escape;
 use highwater_client::remote::{NodeCheck, PartitionScrub, RemoteStatus, TieredPartition};
-use highwater_client::{escape, reason};
 use serde::Serialize;
 
 use super::Session;
@@ -50,10 +50,7 @@ pub(crate) async fn run(session: &Session, subcommand: Remote) -> Result<(), Fai
             let status =
                 session.with_timeout("reading the state of tiered storage", status).await?;
             let scrubs = admin.remote_scrubs(topic.as_deref());
-            let scrubs = match session.with_timeout("reading the last scrubs", scrubs).await {
-                Err(failure) if failure.has_reason(reason::UNIMPLEMENTED) => Vec::new(),
-                scrubs => scrubs?,
-            };
+            let scrubs = session.with_timeout("reading the last scrubs", scrubs).await?;
             output::show(session.format(), &StatusView { status, scrubs }, description)
         }
     }

@@ -1,7 +1,6 @@
 //! `remote take-over`, which makes a cluster the owner of its objects in the store.
 
 use highwater_client::escape;
-use highwater_client::feature_level;
 use highwater_client::remote::TakeOverPlan;
 use serde::Serialize;
 
@@ -20,7 +19,6 @@ struct Outcome {
 
 pub(super) async fn run(session: &Session, args: TakeOverRemote) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    session.require_feature_level(&admin, "a take-over", feature_level::OWNERSHIP).await?;
     // The client limits this call, which can take longer than the session's timeout.
     let planned = admin.plan_remote_take_over().await;
     let plan = planned.map_err(|error| Failure::from(error).context("counting the objects"))?;

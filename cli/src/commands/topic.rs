@@ -165,12 +165,7 @@ async fn confirm_change(
     }
     set.iter().for_each(|(key, value)| warn_if_unit_is_missing(name, key, value));
     let planned = admin.preview_topic_update(name, set.to_vec(), unset.to_vec(), 0);
-    let deletion = match session.with_timeout(&format!("changing '{name}'"), planned).await {
-        Ok(planned) => planned.deletion,
-        // The first release cannot preview changes.
-        Err(failure) if failure.has_reason(reason::UNIMPLEMENTED) => None,
-        Err(failure) => return Err(failure),
-    };
+    let deletion = session.with_timeout(&format!("changing '{name}'"), planned).await?.deletion;
     match Loss::for_change(deletion.as_ref(), keys()).filter(|loss| loss.is_destructive) {
         Some(loss) => {
             losses::warn_before_update(admin, name, set, unset, 0).await;
@@ -358,10 +353,7 @@ async fn add_tiers(admin: &Admin, topic: &mut TopicView) -> Result<(), Failure> 
     if !is_tiered(&topic.config) && !topic.config.is_empty() {
         return Ok(());
     }
-    let status = match admin.remote_status(Some(&topic.name)).await {
-        Err(error) if error.reason() == reason::UNIMPLEMENTED => return Ok(()),
-        status => status?,
-    };
+    let status = admin.remote_status(Some(&topic.name)).await?;
     for tiered in status.partitions {
         if let Some(partition) = topic.partitions.get_mut(tiered.partition as usize) {
             partition.local_start_offset = tiered.local_start_offset;

@@ -18,23 +18,13 @@ use crate::manifest::{AuthSetting, Manifest, UserEntry, matches_any};
 pub(crate) struct AccessState {
     /// The users by name, including principals that have only rules.
     pub(crate) users: BTreeMap<String, User>,
-    /// All rules or, without the ACL service, only those that [`User::rights`] implies.
     pub(crate) acls: BTreeSet<Acl>,
-    pub(crate) has_acl_service: bool,
 }
 
 impl AccessState {
-    /// Creates the state. `acls` is `None` if the broker cannot list rules.
-    pub(crate) fn new(users: Vec<User>, acls: Option<Vec<Acl>>) -> Self {
-        let has_acl_service = acls.is_some();
-        let acls = acls.unwrap_or_else(|| {
-            users
-                .iter()
-                .flat_map(|user| user.rights.iter().flat_map(|right| right.acls(&user.name)))
-                .collect()
-        });
+    pub(crate) fn new(users: Vec<User>, acls: Vec<Acl>) -> Self {
         let users = users.into_iter().map(|user| (user.name.clone(), user)).collect();
-        Self { users, acls: acls.into_iter().collect(), has_acl_service }
+        Self { users, acls: acls.into_iter().collect() }
     }
 
     /// Whether an entry under `users` names a group. As in `user may`, an existing user has priority.
@@ -78,10 +68,6 @@ impl Step {
         state: &AccessState,
         passwords: &BTreeMap<String, Password>,
     ) -> Result<Vec<Self>, Failure> {
-        let mentions_rules = !manifest.acls.is_empty() || !manifest.prune.acls.is_empty();
-        if mentions_rules && !state.has_acl_service {
-            return Err(acl::unsupported().context("planning 'acls'"));
-        }
         let mut planner = Planner::new(manifest, state);
         for (name, entry) in &manifest.users {
             let password = passwords.get(name).cloned();
@@ -173,11 +159,10 @@ impl<'a> Planner<'a> {
     fn grant(&mut self, name: &str, entry: &UserEntry) {
         for right in entry.rights().filter(|right| !self.state.has(name, right)) {
             let acls = self.state.rules_of(name, right);
-            let action =
-                match self.state.has_acl_service && !is_plain_user_name(name) && !acls.is_empty() {
-                    true => Action::CreateAcls(acls),
-                    false => Action::Grant(name.to_owned(), right.clone()),
-                };
+            let action = match !is_plain_user_name(name) && !acls.is_empty() {
+                true => Action::CreateAcls(acls),
+                false => Action::Grant(name.to_owned(), right.clone()),
+            };
             self.steps.push(Step::for_user(Change::Add, name, may_text([right]), action));
         }
     }
@@ -199,11 +184,10 @@ impl<'a> Planner<'a> {
             let acls = right.acls(&user.name);
             let removed: Vec<Acl> =
                 undeclared.extract_if(.., |acl| acls.contains(acl)).cloned().collect();
-            let action = match self.state.has_acl_service {
-                _ if removed.is_empty() => continue,
-                true => Action::DeleteAcls(removed),
-                false => Action::Revoke(user.name.clone(), right.clone()),
-            };
+            if removed.is_empty() {
+                continue;
+            }
+            let action = Action::DeleteAcls(removed);
             self.steps.push(Step::for_user(Change::Remove, &user.name, may_text([right]), action));
         }
     }
@@ -239,15 +223,8 @@ impl<'a> Planner<'a> {
         if how.is_empty() {
             how.push("has no permissions".to_owned());
         }
-        let action = match self.state.has_acl_service || user.other_rights.is_empty() {
-            true => {
-                let drops_denials = removed.iter().any(|acl| acl.is_deny);
-                Action::RemoveUser { name: user.name.clone(), kept, drops_denials }
-            }
-            // Removing a user also removes its rules. This broker cannot list them, so deny rules
-            // could be lost unnoticed.
-            false => Action::Unsupported,
-        };
+        let drops_denials = removed.iter().any(|acl| acl.is_deny);
+        let action = Action::RemoveUser { name: user.name.clone(), kept, drops_denials };
         self.steps.push(Step::for_user(Change::Remove, &user.name, how.join("; "), action));
     }
 

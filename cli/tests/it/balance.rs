@@ -3,7 +3,6 @@
 use std::process::Output;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use highwater_broker::BrokerOptions;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
@@ -89,19 +88,6 @@ fn mistakes_are_usage_errors_and_drain_nothing() {
         assert!(printed.contains(part), "{command}: {printed}");
     }
     assert_eq!(cluster.json(&["cluster", "members", "-o", "json"])[0]["drained"], false);
-}
-
-#[test]
-fn below_feature_level_eight_changes_fail_at_once_and_reports_work() {
-    let options = BrokerOptions { feature_level: 7, ..BrokerOptions::default() };
-    let cluster = Cluster::start_with_options(options, |_| ());
-    let run = |command, exit| check(|arguments| cluster.cli(arguments), command, exit);
-    for command in ["cluster balance on", "cluster drain 1", "cluster drain 1 --undo"] {
-        let printed = run(command, 1);
-        assert!(printed.contains("level 8") && printed.contains("cluster finalize"), "{printed}");
-    }
-    assert!(run("cluster balance", 0).starts_with("balancing  off\n"));
-    assert_eq!(run("cluster rebalance --cancel", 0), "no move was cancelled\n");
 }
 
 #[test]

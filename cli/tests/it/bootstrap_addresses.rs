@@ -173,7 +173,7 @@ async fn other_cluster_at_the_advertised_address_is_never_used() {
     for _ in 0..2 {
         admin.create_topic(NewTopic::new("orders")).await.unwrap_err();
     }
-    assert!(other.brokers[0].node().view().topics.is_empty());
+    assert!(other.brokers[0].node().shared_view().topics.values().next().is_none());
     ports[0].reset(nodes.addresses());
     until("the client reconnecting", || async { admin.cluster_info().await.is_ok() }).await;
 }

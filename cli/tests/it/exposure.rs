@@ -69,7 +69,7 @@ async fn secured_node_admits_no_node_without_a_certificate() {
             .any(|it| it.contains("only nodes with a certificate"))
     })
     .await;
-    assert_eq!(first.node().view().nodes.len(), 1);
+    assert_eq!(first.node().shared_view().nodes.len(), 1);
     second.stop().await;
     first.stop().await;
 }

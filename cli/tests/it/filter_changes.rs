@@ -1,7 +1,5 @@
 //! Changes of queues and groups that could lose events: what is kept, counted and rejected.
 
-use highwater_broker::BrokerOptions;
-
 use crate::cluster::Cluster;
 use crate::queues::{consume, start};
 use crate::stderr;
@@ -71,22 +69,6 @@ fn discarded_events_return_only_after_a_seek() {
     assert_eq!(drain(&cluster), ["1", "4"]);
     run(&cluster, "queue seek jobs --to start -y", 0);
     assert_eq!(drain(&cluster), ["1", "2", "3", "4"]);
-}
-
-#[test]
-fn cluster_that_cannot_keep_messages_changes_nothing() {
-    let options = BrokerOptions { feature_level: 7, ..BrokerOptions::default() };
-    let cluster = Cluster::start_with_options(options, |_| ());
-    run(&cluster, "topic create orders", 0);
-    run(&cluster, "queue create jobs --topic orders", 0);
-    publish(&cluster, "a:1\nb:2\n");
-    let rejected = run(&cluster, "queue alter jobs --filter key=a -y", 1);
-    for part in ["1 waiting event ", "--discard-waiting", "cluster finalize"] {
-        assert!(rejected.contains(part), "{rejected}");
-    }
-    run(&cluster, "queue alter jobs --filter key!=c", 0);
-    assert_reports(&cluster, "queue alter jobs --filter key=b --discard-waiting -y", "discards 1");
-    assert_eq!(drain(&cluster), ["2"]);
 }
 
 #[test]

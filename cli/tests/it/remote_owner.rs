@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use highwater_broker::BrokerOptions;
 use highwater_broker::config::Config;
 use highwater_remote::MemoryStore;
 use highwater_remote::format::Manifest;
@@ -138,12 +137,4 @@ fn tiering_stays_on_while_a_mirrored_topic_has_events_only_in_the_store() {
     assert_eq!(refused.status.code(), Some(2), "{refused:?}");
     assert!(stderr(&refused).contains("remote.log.copy.disable"), "{refused:?}");
     assert_reads(&standby, "a\nb\n");
-}
-
-#[test]
-fn take_over_fails_at_once_until_the_upgrade_is_finalized() {
-    let options = BrokerOptions { feature_level: 7, ..BrokerOptions::default() };
-    let cluster = Cluster::start_with_options(options, tiered::with_store(&MemoryStore::new()));
-    let failed = cluster.cli(&words("remote take-over --dry-run"));
-    assert!(stderr(&failed).contains("a take-over needs feature level 8"), "{failed:?}");
 }

@@ -148,27 +148,6 @@ def test_subscribe_fails(broker, client, name):
             next(subscription)
 
 
-def test_subscribe_tries_every_node_for_the_service(broker, name):
-    def get_cluster(request, context):
-        return pb.GetClusterResponse(broker={"cluster_id": "old"}).SerializeToString()
-
-    methods = {"GetCluster": grpc.unary_unary_rpc_method_handler(get_cluster)}
-    service = grpc.method_handlers_generic_handler("highwater.v1.ClusterService", methods)
-    with ThreadPoolExecutor(1) as pool:
-        server = grpc.server(pool, [service])
-        old = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
-        server.start()
-        try:
-            with hw.Client([old, broker.servers]) as client:
-                client.subscribe(name)
-            with hw.Client(old) as client, pytest.raises(hw.HighwaterError) as caught:
-                client.subscribe(name)
-        finally:
-            server.stop(None).wait()
-    assert "upgrade the brokers" in str(caught.value)
-    assert not caught.value.retriable
-
-
 def test_subscribe_ends_when_it_is_closed(client, name):
     first, second = client.subscribe(name), client.subscribe(name)
     with ThreadPoolExecutor(1) as pool:

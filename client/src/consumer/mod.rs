@@ -128,12 +128,6 @@ impl ConsumerBuilder {
         self
     }
 
-    /// The former name of [`heartbeat_timeout`](Self::heartbeat_timeout).
-    #[deprecated(note = "renamed to heartbeat_timeout")]
-    pub fn silence_max(self, silence: Duration) -> Self {
-        self.heartbeat_timeout(silence)
-    }
-
     /// Prefers in-sync replicas in this rack (the brokers' `node.rack`), to avoid cross-rack
     /// traffic. Default: read from leaders only.
     ///

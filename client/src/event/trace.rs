@@ -118,12 +118,6 @@ impl TraceContext {
     pub fn with_parent(&self, parent_id: u64) -> Option<Self> {
         (parent_id != 0).then_some(Self { parent_id, ..*self })
     }
-
-    /// The former name of [`with_parent`](Self::with_parent).
-    #[deprecated(note = "renamed to `with_parent`")]
-    pub fn after(&self, parent_id: u64) -> Option<Self> {
-        self.with_parent(parent_id)
-    }
 }
 
 impl fmt::Display for TraceContext {

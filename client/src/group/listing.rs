@@ -5,7 +5,7 @@
 //! nodes do not prove that the list is complete. Each node therefore reports its coverage: the
 //! partitions whose groups it has listed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -100,17 +100,13 @@ impl Admin {
         let mut groups = BTreeMap::new();
         let mut coverage = Coverage::default();
         let mut unavailable_nodes = BTreeMap::new();
-        let mut older_nodes = BTreeSet::new();
         while let Some((node, response)) = responses.next().await {
             match response {
                 Ok((listings, covered)) => {
                     groups.extend(
                         listings.into_iter().map(|listing| (listing.group.clone(), listing.into())),
                     );
-                    match covered {
-                        Some(covered) => coverage.merge(&covered),
-                        None => _ = older_nodes.insert(node),
-                    }
+                    coverage.merge(&covered.unwrap_or_default());
                 }
                 Err(refusal) if refusal.is_retriable() => {
                     unavailable_nodes.insert(node, refusal.message);
@@ -118,7 +114,6 @@ impl Admin {
                 Err(refusal) => return Err(AdminError::Refused(refusal)),
             }
             if !coverage.is_empty() && coverage.missing().is_empty() {
-                older_nodes.clear();
                 break;
             }
         }
@@ -129,20 +124,6 @@ impl Admin {
         // A response from the metadata leader is also enough, since it cannot have missed the
         // creation. After a recovery, it may be the only node left.
         is_complete |= metadata_leader.is_some_and(|id| !unavailable_nodes.contains_key(&id));
-        if !older_nodes.is_empty() {
-            match self.partitions_led_by(&older_nodes).await? {
-                Some(led) => {
-                    coverage.merge(&led);
-                    is_complete |= !led.is_empty();
-                }
-                // Without permission to see the offsets topic, the only possible check is that
-                // every node responded.
-                None => {
-                    coverage = Coverage::default();
-                    is_complete = unavailable_nodes.is_empty();
-                }
-            }
-        }
         let missing_partitions = coverage.missing();
         is_complete &= missing_partitions.is_empty();
         if is_complete {
@@ -170,13 +151,7 @@ impl Admin {
                     }
                     GroupKind::Share => {
                         let request = v1::ShareGroupServiceListRequest {};
-                        match share_group_service(channel).list(request).await {
-                            // An older node has no share groups.
-                            Err(status) if status.code() == Code::Unimplemented => {
-                                tonic::Response::new(Vec::new())
-                            }
-                            response => response?.map(|it| it.listings),
-                        }
+                        share_group_service(channel).list(request).await?.map(|it| it.listings)
                     }
                 };
                 let coverage = response.metadata().get(COVERAGE_KEY);
@@ -185,24 +160,5 @@ impl Admin {
             })
         };
         (node.id, self.client.shared.connections.call_node(node, timeout, list).await)
-    }
-
-    /// Infers the coverage of older nodes, which do not report it, from the offsets partitions that
-    /// they lead. Returns `None` if the caller is not allowed to see the offsets topic.
-    async fn partitions_led_by(
-        &self,
-        nodes: &BTreeSet<u64>,
-    ) -> Result<Option<Coverage>, AdminError> {
-        let topics = match self.metadata(&[OFFSETS_TOPIC]).await {
-            Ok(metadata) => metadata.topics,
-            Err(error) if error.reason() == reason::NOT_ALLOWED => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        Ok(Some(
-            partitions
-                .map(|partition| partition.leader.is_some_and(|id| nodes.contains(&id)))
-                .collect(),
-        ))
     }
 }

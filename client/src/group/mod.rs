@@ -197,12 +197,6 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// The former name of [`unacked_events_max`](Self::unacked_events_max).
-    #[deprecated(note = "renamed to unacked_events_max")]
-    pub fn undone_max(self, events: usize) -> Self {
-        self.unacked_events_max(events)
-    }
-
     /// Joins the group. Returns once the coordinator has accepted the member; events follow as
     /// partitions are assigned.
     pub async fn subscribe(self) -> Result<GroupEvents, ConsumeError> {

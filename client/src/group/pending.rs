@@ -1,7 +1,6 @@
 //! The open transactions that a consumer group waits for.
 
 use highwater_wire::v1;
-use tonic::Code;
 
 use super::admin::ByPartition;
 use crate::admin::Admin;
@@ -37,12 +36,7 @@ impl Admin {
         group: &str,
     ) -> Result<ByPartition<PendingOffset>, AdminError> {
         let request = v1::ListPendingOffsetsRequest { group: group.to_owned() };
-        let offsets = match self.call(RetryMode::Always, request).await {
-            Ok(response) => response.offsets,
-            // The broker has no transactions.
-            Err(error) if error.code() == Code::Unimplemented => Vec::new(),
-            Err(error) => return Err(error),
-        };
+        let offsets = self.call(RetryMode::Always, request).await?.offsets;
         let from_wire = |offset: v1::PendingOffset| {
             let v1::PendingOffset { topic, partition, transaction, producer_id, sent_at_ms } =
                 offset;

@@ -171,12 +171,6 @@ impl ProducerBuilder {
         self
     }
 
-    /// The former name of [`retry_on_disk_full`](Self::retry_on_disk_full).
-    #[deprecated(note = "renamed to `retry_on_disk_full`")]
-    pub fn wait_for_room(self, retry: bool) -> Self {
-        self.retry_on_disk_full(retry)
-    }
-
     /// Sets the `ce_source` attribute that [`Producer::publish`] adds to events: a URI reference
     /// that identifies the publisher. Default: `/` followed by the client id.
     pub fn source(mut self, source: impl Into<String>) -> Self {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use futures::TryFutureExt;
-use highwater_wire::queue::matches_search;
 use highwater_wire::v1;
 use tonic::Code;
 
@@ -54,15 +53,9 @@ impl Admin {
     /// Describes a queue, the state of each partition, and its workers.
     pub async fn describe_queue(&self, name: &str) -> Result<QueueDescription, AdminError> {
         let request = v1::DescribeQueueRequest { name: name.to_owned() };
-        let (response, outcomes) = match self.call(RetryMode::Always, request).await {
-            Ok(it) => (required(it.description, "description")?, it.outcomes),
-            // Brokers before version 0.4.0 report no outcomes.
-            Err(error) if error.code() == Code::Unimplemented => {
-                (self.request_queue(get_request(name)).await?, Vec::new())
-            }
-            Err(error) => return Err(error),
-        };
-        let mut outcomes = outcomes.into_iter();
+        let described = self.call(RetryMode::Always, request).await?;
+        let response = required(described.description, "description")?;
+        let mut outcomes = described.outcomes.into_iter();
         let partition = |wire| QueuePartition::from_wire(wire, outcomes.next());
         let worker = |v1::QueueWorker { name, in_flight }| QueueWorker { name, in_flight };
         Ok(QueueDescription {
@@ -128,17 +121,7 @@ impl Admin {
         let topic = topic.unwrap_or_default().to_owned();
         let first = v1::QueueServiceListRequest { topic, with_counts: true, ..Default::default() };
         let search = |list| v1::SearchQueuesRequest { text: text.to_owned(), list: Some(list) };
-        match all_pages(first.clone(), |list| self.call(RetryMode::Always, search(list))).await {
-            // Brokers before version 0.4.0 cannot search.
-            Err(error) if error.code() == Code::Unimplemented => {}
-            listed => return listed,
-        }
-        let page = |list: v1::QueueServiceListRequest| {
-            self.call(RetryMode::Always, list).map_ok(without_outcomes)
-        };
-        let mut listed = all_pages(first, page).await?;
-        listed.retain(|it| matches_search(&it.queue.name, &it.queue.topic, text));
-        Ok(listed)
+        all_pages(first, |list| self.call(RetryMode::Always, search(list))).await
     }
 
     /// Lists the definitions of the queues that the caller may see. It queries the metadata leader,

@@ -15,7 +15,7 @@ use crate::unary::RetryMode;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WaitingMessages {
-    /// They are still delivered. This needs feature level 8.
+    /// They are still delivered.
     Keep,
     /// They are passed over, including those that earlier changes have kept.
     Discard,
@@ -58,7 +58,6 @@ impl KeptFilter {
 
 impl Admin {
     /// Like [`Admin::update_queue`], and decides what a new filter does to the waiting messages.
-    /// Needs a broker of version 0.5.0.
     pub async fn update_queue_with(
         &self,
         name: &str,
@@ -73,8 +72,7 @@ impl Admin {
         definition(self.call(RetryMode::Always, request).await?.queue)
     }
 
-    /// Lists the earlier filters under which a queue has kept messages, oldest first. Needs a
-    /// broker of version 0.5.0.
+    /// Lists the earlier filters under which a queue has kept messages, oldest first.
     pub async fn kept_filters(&self, queue: &str) -> Result<Vec<KeptFilter>, AdminError> {
         let mut request = v1::ListKeptFiltersRequest::default();
         queue.clone_into(&mut request.queue);
@@ -82,7 +80,7 @@ impl Admin {
         Ok(response.filters.into_iter().map(KeptFilter::from_wire).collect())
     }
 
-    /// Replaces a queue's earlier filters, as a restore does. Needs feature level 8.
+    /// Replaces a queue's earlier filters, as a restore does.
     pub async fn set_kept_filters(
         &self,
         queue: &str,

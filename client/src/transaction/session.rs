@@ -134,10 +134,6 @@ impl Session {
         };
         match refusal.reason() {
             reason::PRODUCER_FENCED => self.stage = Stage::Fenced(refusal),
-            _ if refusal.code == Code::Unimplemented => {
-                let text = "the broker does not support transactions; upgrade the cluster";
-                return Err(Refusal::local(reason::UNIMPLEMENTED, Code::Unimplemented, text));
-            }
             _ => return Err(refusal),
         }
         Ok(())

@@ -1,11 +1,8 @@
 //! Creates the dead-letter topic and publishes failed events to it, with headers that describe the
 //! failure.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use highwater_wire::batch::{LARGE_RECORD_BYTES_MAX, RECORD_BYTES_MAX};
 use highwater_wire::dead_letter;
-use highwater_wire::feature_level;
 
 use crate::client::Client;
 use crate::error::{AdminError, Refusal, SendError, reason};
@@ -129,30 +126,11 @@ pub(super) enum DeadLetterError {
     Permanent(SendError),
 }
 
-/// Whether the cluster's redrives restore a timestamp from [`DEAD_LETTER_TIMESTAMP`]. A feature
-/// level never falls, so a positive result is cached.
-#[derive(Default)]
-pub(super) struct FailureTimeSupport(AtomicBool);
-
-impl FailureTimeSupport {
-    /// Returns false if it is unknown, because every version accepts a letter without the header.
-    async fn check(&self, client: &Client) -> bool {
-        if !self.0.load(Ordering::Relaxed)
-            && let Ok(cluster) = client.admin().cluster_info().await
-            && cluster.broker.feature_level >= feature_level::FAILURE_TIME
-        {
-            self.0.store(true, Ordering::Relaxed);
-        }
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
 /// Publishes an event with the dead-letter headers and the current time, and waits until it is
 /// durable.
 pub(super) async fn send_to_dead_letter(
     client: &Client,
     producer: &Producer,
-    failure_time: &FailureTimeSupport,
     group: &str,
     event: &Event,
     why: &str,
@@ -175,9 +153,6 @@ pub(super) async fn send_to_dead_letter(
     let mut outcome = Ok(());
     for names in HEADERS {
         let has_failure_time = names.contains(&DEAD_LETTER_TIMESTAMP);
-        if has_failure_time && !failure_time.check(client).await {
-            continue;
-        }
         let mut headers = event.headers.clone();
         // Replace the headers of an earlier dead-lettering.
         headers.retain(|header| !header.key.starts_with(dead_letter::PREFIX));

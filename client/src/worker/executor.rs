@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::attempt::Attempts;
 use super::attribution::FailureAttribution;
-use super::dead_letter::{DeadLetterError, FailureTimeSupport, send_to_dead_letter};
+use super::dead_letter::{DeadLetterError, send_to_dead_letter};
 use super::inbox::EventId;
 use super::key_queues::{Job, KeyQueues};
 use super::ledger::{Disposition, Finished, Ledger};
@@ -37,7 +37,6 @@ pub(super) struct KeyedExecutor<S> {
     pub(super) runner: Arc<Runner<S>>,
     pub(super) failures_max: u32,
     pub(super) dead_letter_producer: Producer,
-    pub(super) failure_time: FailureTimeSupport,
     /// The number of runnable events at which the worker stops reading.
     pub(super) runnable_max: usize,
     pub(super) queues: KeyQueues,
@@ -240,7 +239,6 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             let publishing = send_to_dead_letter(
                 &self.runner.client,
                 &self.dead_letter_producer,
-                &self.failure_time,
                 &self.runner.group,
                 event,
                 why,

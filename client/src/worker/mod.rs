@@ -500,7 +500,6 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
             runner: Arc::clone(runner),
             failures_max: self.failures_max.unwrap_or(FAILURES_MAX),
             dead_letter_producer: self.client.producer(&dead_letter_topic).build(),
-            failure_time: dead_letter::FailureTimeSupport::default(),
             // With a second event ready, a handler that returns does not wait for the reader.
             runnable_max: self.concurrency.saturating_mul(2),
             queues: KeyQueues::default(),

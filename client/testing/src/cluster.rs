@@ -397,24 +397,6 @@ impl Cluster {
         self.injected_errors.clear();
     }
 
-    /// Former name of [`Cluster::inject_error`].
-    #[deprecated(note = "renamed to inject_error")]
-    pub fn refuse(&self, call: FaultPoint, topic: &str, error: Refusal) {
-        self.inject_error(call, topic, error);
-    }
-
-    /// Former name of [`Cluster::inject_errors`].
-    #[deprecated(note = "renamed to inject_errors")]
-    pub fn refuse_next(&self, times: u32, call: FaultPoint, topic: &str, error: Refusal) {
-        self.inject_errors(times, call, topic, error);
-    }
-
-    /// Former name of [`Cluster::clear_errors`].
-    #[deprecated(note = "renamed to clear_errors")]
-    pub fn allow(&self) {
-        self.clear_errors();
-    }
-
     fn node(&self, index: usize) -> &Node {
         let count = self.nodes.len();
         self.nodes.get(index).unwrap_or_else(|| panic!("no broker {index}: there are {count}"))
@@ -482,12 +464,6 @@ impl Cluster {
     pub async fn start_node(&self, index: usize) {
         self.node(index).start().await;
         self.node(index).wait_ready().await;
-    }
-
-    /// Former name of [`Cluster::start_node`].
-    #[deprecated(note = "renamed to start_node")]
-    pub async fn start_again(&self, index: usize) {
-        self.start_node(index).await;
     }
 
     /// Kills all brokers, deletes their data, restarts them at the same addresses and waits until

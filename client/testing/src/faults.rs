@@ -60,12 +60,6 @@ impl Faults {
         self.state.send_modify(|state| state.drops_responses = true);
     }
 
-    /// The former name of [`drop_responses`](Self::drop_responses).
-    #[deprecated(note = "renamed to `drop_responses`")]
-    pub fn lose_answers(&self) {
-        self.drop_responses();
-    }
-
     /// Stops traffic in both directions without closing connections, as if the broker or the
     /// network hung. Data in flight is delivered when the fault is cleared.
     pub fn stall(&self) {

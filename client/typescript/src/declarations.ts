@@ -16,9 +16,6 @@ import type { Queue } from "./generated/protocol.ts";
 import { isSame } from "./spelling.ts";
 import { required } from "./wire.ts";
 
-/** From this feature level, a queue can hold jobs of earlier filters, which QueueService discards. */
-const KEPT_FILTERS_LEVEL = 8;
-
 export interface TopicOptions {
   /** Default: 1. */
   partitions?: number;
@@ -207,15 +204,12 @@ async function reconcileFilter(
   filter: string,
   deadline: number,
 ): Promise<void> {
-  const { name, topic } = queue;
+  const { name } = queue;
   const current = filterOf(queue);
   if (!covers(current, filter)) {
     const update = { name, set: { filter } };
     const options = { deadline, isWrite: true };
-    const { broker } = await cluster.metadata(topic, { deadline });
-    if (required(broker).featureLevel >= KEPT_FILTERS_LEVEL)
-      await cluster.call("QueueFilterService/Update", { update }, options);
-    else await cluster.call("QueueService/Update", update, options);
+    await cluster.call("QueueFilterService/Update", { update }, options);
     const message = "highwater: widened the filter of queue '%s' from '%s' to '%s'";
     console.warn(message, name, current, filter);
   } else if (!covers(filter, current)) {

@@ -19,9 +19,6 @@ import { encodeRequest, type Init, required, toNumber } from "./wire.ts";
  */
 const RECEIVE_WAIT_MS = 1000;
 const REPORT_INTERVAL_MS = 10_000;
-/** Below this feature level, a new leader keeps only the locks that are renewed within 2 s. */
-const STORED_LOCKS_LEVEL = 7;
-const UNSTORED_RENEWAL_MS = 500;
 const UNIT_MS: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
 
 /** A report of lost jobs. The queue repeats it until its receipts are acknowledged. */
@@ -55,7 +52,6 @@ export class QueueSession {
   #queueId: Int64 | undefined;
   /** Shows a shortened `lock` before the next refresh does. */
   #lastLockMs = Infinity;
-  #storesLocks = false;
   #filter = "";
   #reportAt = 0;
 
@@ -78,11 +74,7 @@ export class QueueSession {
 
   /** How often a lock must be renewed. */
   get renewalMs(): number {
-    return Math.min(
-      this.lockMs / 3,
-      this.#lastLockMs / 3,
-      this.#storesLocks ? Infinity : UNSTORED_RENEWAL_MS,
-    );
+    return Math.min(this.lockMs, this.#lastLockMs) / 3;
   }
 
   /** Whether the queue's filter is wider than the one that this client has declared. */
@@ -120,9 +112,8 @@ export class QueueSession {
     this.dropsFailures = settings.on_failure === "drop";
     this.deliversOnce = settings.max_deliveries === "1";
     this.#filter = settings.filter ?? "";
-    const { broker } = await this.#cluster.metadata(topic, options);
+    await this.#cluster.metadata(topic, options);
     this.outage = undefined;
-    this.#storesLocks = required(broker).featureLevel >= STORED_LOCKS_LEVEL;
   }
 
   /** Locks up to `countMax` messages. `stopping` ends the retries, but not a request in flight. */

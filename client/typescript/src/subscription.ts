@@ -42,7 +42,6 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
   readonly #signal: AbortSignal | undefined;
   readonly #closed = new AbortController();
   readonly #events = this.#iterate();
-  readonly #outdatedNodes = new Set<string>();
   #stream: ResponseStream<typeof SUBSCRIBE> | undefined;
   #cursor: Cursor;
   #reportAt = 0;
@@ -167,20 +166,9 @@ export class Subscription implements AsyncIterable<ReceivedEvent> {
     const options = { ...retries, signal: this.#closed.signal };
     const open = { topic: this.#topic, start: this.#cursor.start, filter: this.#filter };
     await this.#cluster.metadata(this.#topic, options);
-    return this.#cluster.openStream(SUBSCRIBE, { open }, options, async (stream, timeoutMs) => {
+    return this.#cluster.openStream(SUBSCRIBE, { open }, options, (stream, timeoutMs) => {
       this.#stream = stream;
-      this.#outdatedNodes.delete(stream.address);
-      try {
-        return await stream.receive(timeoutMs);
-      } catch (error) {
-        options.signal.throwIfAborted();
-        if (!hasReason(error, "UNIMPLEMENTED")) throw error;
-        this.#outdatedNodes.add(stream.address);
-        const why = "subscribe needs a newer broker; upgrade the brokers";
-        throw this.#cluster.addresses.every((address) => this.#outdatedNodes.has(address))
-          ? new HighwaterError(error.reason, why)
-          : new UnavailableError(error.reason, `${stream.address}: ${why}`);
-      }
+      return stream.receive(timeoutMs);
     });
   }
 

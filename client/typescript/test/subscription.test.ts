@@ -119,25 +119,6 @@ describe("subscriptions", { concurrency: 4 }, () => {
     await assert.rejects(take(subscription, 1), { reason: /TOPIC_ID_MISMATCH|UNKNOWN_TOPIC/ });
   });
 
-  test("subscribe tries every node for the service", async (t) => {
-    const server = http2.createServer().on("stream", (stream: http2.ServerHttp2Stream, headers) => {
-      const isKnown = headers[":path"]?.endsWith("GetMetadata");
-      stream.on("error", () => undefined).respond({ "grpc-status": isKnown ? 0 : 12 });
-      stream.resume().end(isKnown ? Buffer.alloc(5) : undefined);
-    });
-    await once(server.listen(0, "127.0.0.1"), "listening");
-    t.after(() => server.close());
-    const old = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-    await client.declareTopic("mixed");
-    await using mixed = new Client(`${old},${broker.servers}`);
-    await mixed.subscribe("mixed");
-    await using outdated = new Client(old);
-    await assert.rejects(outdated.subscribe("mixed"), {
-      message: /upgrade the brokers/,
-      retriable: false,
-    });
-  });
-
   test("subscribe ends when it is closed or aborted", async () => {
     await client.declareTopic("idle");
     const own = new Client(broker.servers);

@@ -261,25 +261,6 @@ fn broker_layers(file: &File) -> Vec<String> {
             path.starts_with("service/") && uses_protocol,
             "service/ must not use a protocol module",
         );
-        let copies =
-            [".view()", ".member_view()", ".watch_view()"].map(|call| code(line).contains(call));
-        // A replica has a view of its own, and cannot reach the node's.
-        let may_copy = ["main.rs", "cluster/view/copied_view.rs"].contains(&path)
-            || path.starts_with("replica/");
-        forbid(
-            copies.contains(&true) && !may_copy,
-            "this copies all topics and leaders; use the shared view",
-        );
-        let drops_kind = [
-            "node.create_topic(",
-            "node.add_partitions(",
-            ".propose_metadata(command",
-            ".propose_metadata_here(",
-        ];
-        forbid(
-            drops_kind.iter().any(|call| code(line).contains(call)),
-            "this drops the kind of its errors; call what cluster/released.rs calls",
-        );
         let is_unescaped = is_http && has_word(code(line), "PreEscaped");
         forbid(is_unescaped, "use a template, which escapes user input");
         let raft = names("raft") || names("protobuf");

@@ -36,8 +36,7 @@ rack: ""
 separateHosts: true
 
 # How long a stopping pod reports that it is not ready and keeps serving, so that Services and load
-# balancers stop choosing it first. Images before 0.5.0 reject the setting: the chart omits it for
-# tags from 0.0 to 0.4, and any other tag of such an image needs 0.
+# balancers stop choosing it first.
 shutdownDelaySeconds: 10
 
 # The Kafka listener, on port 9092.

@@ -296,68 +296,6 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// A client's unary Produce, for a partition this node leads.
-        pub async fn forward_produce(
-            &mut self,
-            request: impl tonic::IntoRequest<super::super::super::v1::ProduceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::v1::ProduceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.internal.v1.NodeService/ForwardProduce",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "highwater.internal.v1.NodeService",
-                        "ForwardProduce",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Appends one encoded batch with conditions to a partition that this node leads.
-        pub async fn forward_conditional_produce(
-            &mut self,
-            request: impl tonic::IntoRequest<
-                super::super::super::v1::ConditionalProduceRequest,
-            >,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::v1::ProduceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.internal.v1.NodeService/ForwardConditionalProduce",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "highwater.internal.v1.NodeService",
-                        "ForwardConditionalProduce",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
-        }
         /// Claims a fence in a partition that this node leads.
         pub async fn forward_claim_fence(
             &mut self,

@@ -65,8 +65,6 @@ pub use transaction::{
 };
 pub use validate::{BatchLimits, ValidateDepth, validate};
 pub use view::{BatchView, Records};
-#[expect(deprecated, reason = "released names stay exported")]
-pub use {normalize::adopt, restore::take_back};
 
 /// The size of a batch header, in bytes.
 pub const HEADER_BYTES: usize = 61;
@@ -85,8 +83,6 @@ pub const LARGE_RECORD_BYTES_MAX: usize = 20 << 20;
 pub const LARGE_BATCH_BYTES_MAX: usize = LARGE_RECORD_BYTES_MAX + BATCH_OVERHEAD_BYTES_MAX;
 /// The size limit of a gRPC message that carries records, in bytes.
 pub const LARGE_MESSAGE_BYTES_MAX: usize = 24 << 20;
-/// The feature level from which records and batches may exceed the default limits.
-pub const LARGE_BATCHES_LEVEL: u32 = crate::feature_level::LARGE_BATCHES;
 /// The maximum number of headers on a record. A header takes as little as two bytes on the wire,
 /// but far more memory in a reader.
 pub const RECORD_HEADERS_MAX: u32 = 4096;

@@ -193,22 +193,10 @@ impl JournaledDisk {
         self.sync_flushed(files)
     }
 
-    /// Former name of [`Self::checkpoint_full_half`].
-    #[deprecated(note = "renamed to `checkpoint_full_half`")]
-    pub fn settle_full_half(&self, timeout: Duration) -> io::Result<()> {
-        self.checkpoint_full_half(timeout)
-    }
-
     /// Checkpoints both halves, so that the next startup has nothing to replay.
     pub fn checkpoint_all(&self) -> io::Result<()> {
         self.stop_buffering_below(&self.root)?;
         self.shared.journal.checkpoint_all(&|files| self.checkpoint(files))
-    }
-
-    /// Former name of [`Self::checkpoint_all`].
-    #[deprecated(note = "renamed to `checkpoint_all`")]
-    pub fn settle_all(&self) -> io::Result<()> {
-        self.checkpoint_all()
     }
 
     /// Panics if the journal's state is inconsistent. For tests, which must not use the disk on
@@ -433,10 +421,6 @@ impl Disk for JournaledDisk {
         self.inner.free_bytes_if_unreservable(dir)
     }
 
-    fn room(&self, dir: &Path) -> io::Result<Option<u64>> {
-        self.free_bytes_if_unreservable(dir)
-    }
-
     fn space(&self, dir: &Path) -> io::Result<Option<DiskSpace>> {
         self.inner.space(dir)
     }
@@ -447,10 +431,6 @@ impl Disk for JournaledDisk {
 
     fn is_path_journaled(&self, path: &Path) -> bool {
         path.strip_prefix(&self.root).is_ok_and(|relative| self.shared.journal.covers(relative))
-    }
-
-    fn is_name_kept(&self, path: &Path) -> bool {
-        self.is_path_journaled(path)
     }
 }
 

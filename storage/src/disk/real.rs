@@ -304,10 +304,6 @@ impl Disk for RealDisk {
         Ok(Some(anchor.space()?.free_bytes))
     }
 
-    fn room(&self, dir: &Path) -> io::Result<Option<u64>> {
-        self.free_bytes_if_unreservable(dir)
-    }
-
     fn space(&self, dir: &Path) -> io::Result<Option<DiskSpace>> {
         self.anchor_for_dir(dir)?.space().map(Some)
     }

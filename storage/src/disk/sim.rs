@@ -130,22 +130,10 @@ impl SimDisk {
         self.state.lock().supports_sync_tree = is_supported;
     }
 
-    /// Former name of [`Self::set_supports_sync_tree`].
-    #[deprecated(note = "renamed to `set_supports_sync_tree`")]
-    pub fn set_syncs_as_a_whole(&self, is_supported: bool) {
-        self.set_supports_sync_tree(is_supported);
-    }
-
     /// Sets whether preallocation is reliable. If not, every write uses new space, as with
     /// copy-on-write, and a full disk fails `write_at`.
     pub fn set_reliable_preallocation(&self, is_reliable: bool) {
         self.state.lock().reliable_preallocation = is_reliable;
-    }
-
-    /// Former name of [`Self::set_reliable_preallocation`].
-    #[deprecated(note = "renamed to `set_reliable_preallocation`")]
-    pub fn set_keeps_space(&self, is_reliable: bool) {
-        self.set_reliable_preallocation(is_reliable);
     }
 
     /// Limits the total size of all files. Growing beyond it fails with `StorageFull`.
@@ -601,10 +589,6 @@ impl Disk for SimDisk {
         let free_bytes =
             || state.capacity.map_or(u64::MAX, |all| all.saturating_sub(state.used_bytes()));
         Ok((!state.reliable_preallocation).then(free_bytes))
-    }
-
-    fn room(&self, dir: &Path) -> io::Result<Option<u64>> {
-        self.free_bytes_if_unreservable(dir)
     }
 
     fn space(&self, _dir: &Path) -> io::Result<Option<DiskSpace>> {

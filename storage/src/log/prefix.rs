@@ -69,12 +69,6 @@ impl StagedStart<'_> {
     pub fn rename_into_place(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
         self.start.rename_into_place(disk)
     }
-
-    /// Former name of [`Self::rename_into_place`].
-    #[deprecated(note = "renamed to `rename_into_place`")]
-    pub fn place(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
-        self.rename_into_place(disk)
-    }
 }
 
 /// Segments that were dropped from the log, but whose files still exist.

@@ -5,7 +5,6 @@
 //! aside.
 
 use highwater_storage::StorageError;
-use highwater_wire::feature_level;
 
 use super::GroupId;
 use super::metadata::Metadata;
@@ -21,9 +20,7 @@ impl Node {
     ) -> bool {
         // A node that is catching up sees the deletion before the successor. On a full disk, it may
         // be unable to catch up until it has deleted something.
-        let must_confirm = !groups.is_empty()
-            && self.metadata().feature_level >= feature_level::SUCCESSORS
-            && !self.is_disk_full();
+        let must_confirm = !groups.is_empty() && !self.is_disk_full();
         if must_confirm && self.try_confirm().await.is_none() {
             return false;
         }

@@ -1,6 +1,7 @@
 //! Handles events from peer streams: validates handshakes (cluster, node, incarnation, boot
 //! counter), tracks liveness and delivers batches.
 
+use highwater_wire::feature_level;
 use highwater_wire::internal::{NodeImage, PeerBatch, PeerHello};
 
 use super::NodeId;
@@ -46,8 +47,9 @@ impl Node {
             return reject(format!("node {} is not in this cluster", hello.node_id));
         };
         check_incarnation(&known, hello)?;
-        if hello.feature_level < metadata.feature_level {
-            let (level, cluster) = (hello.feature_level, metadata.feature_level);
+        let (level, cluster) =
+            (hello.feature_level, metadata.feature_level.max(feature_level::MIN));
+        if level < cluster {
             return reject(too_old_message(hello.node_id, &hello.version, level, cluster));
         }
         // An older version does not check `receiver_run`.

@@ -10,7 +10,6 @@ use crate::metrics::{ClusterFigures, Leaderless};
 
 impl Node {
     /// Returns `None` until this node has caught up with the metadata.
-    #[doc(hidden)]
     pub fn cluster_figures(&self) -> Option<ClusterFigures> {
         let view = self.shared_member_view().ok()?;
         let (statuses, state) = (self.node_statuses(), self.cluster_state());
@@ -29,7 +28,6 @@ impl Node {
 
     /// Returns the nodes that are copying each partition that moves in the background. They lag
     /// for as long as the limit on the rate of moves dictates.
-    #[doc(hidden)]
     pub fn background_copies(&self) -> HashMap<GroupId, Vec<NodeId>> {
         let metadata = self.metadata();
         let groups =

@@ -7,7 +7,6 @@ use crate::open_files::{self, FileDemand};
 
 impl Node {
     /// Returns the node's need for descriptors. It rises before new replicas are opened.
-    #[doc(hidden)]
     pub fn file_demand(&self) -> watch::Receiver<FileDemand> {
         self.inner.replicas.file_demand.subscribe()
     }

@@ -217,7 +217,6 @@ pub fn prerequisite_failed(error: BrokerError) -> BrokerError {
     }
 }
 
-#[doc(hidden)]
 impl Node {
     /// Returns a deadline early enough for a caller with this timeout to receive the error.
     /// Otherwise the caller could not tell a missing leader from a dead node.

@@ -138,7 +138,6 @@ impl Health {
 impl Node {
     /// Judges the responses. With `suspects`, another partition has a problem only if a node's
     /// fault affects it.
-    #[doc(hidden)]
     pub fn judge(&self, observed: Observations, suspects: Option<&PartitionNames<'_>>) -> Survey {
         let state = self.cluster_state();
         let viewpoint = Viewpoint {

@@ -23,6 +23,7 @@ use super::membership::Membership;
 use super::membership::bootstrap::{self, BootstrapOutcome, Bootstrapper};
 use super::membership::identity::{FOREIGN_IDENTITY_REMEDY, IdentityError, open_identity};
 use super::membership::joined::JoinRecord;
+use super::membership::migration;
 use super::membership::rollback_timer::{FINALIZE_AFTER_MS, RollbackTimer};
 use super::membership::run_keeper::RunKeeper;
 use super::membership::runs::RunHistory;
@@ -109,7 +110,6 @@ impl Node {
     }
 
     /// Starts a node like [`Node::start`], with all of its settings.
-    #[doc(hidden)]
     pub fn start_with(
         config: NodeConfig,
         mut deps: NodeDeps,
@@ -155,7 +155,7 @@ impl Node {
             feature_level: deps.feature_level,
         };
         let joined = JoinRecord::open(Arc::clone(&deps.disk), &config.data_dir).map_err(failed)?;
-        let promises = config.data_dir.join("founding");
+        let promises = config.data_dir.join(bootstrap::FILE_NAME);
         let promises = SavedMessage::open(Arc::clone(&deps.disk), promises, bootstrap::MAGIC);
         let bootstrapper = Bootstrapper {
             calls: Arc::clone(&deps.calls),
@@ -301,7 +301,7 @@ impl Node {
     /// replica in that order, so that it can resume after a crash at any point.
     fn become_member(&self, founding: &Founding) -> Result<(), StorageError> {
         let Some(own) = self.inner.membership.bootstrapper.own_member_in(founding) else {
-            let path = self.inner.config.data_dir.join("founding");
+            let path = self.inner.config.data_dir.join(bootstrap::FILE_NAME);
             let id = self.id();
             let detail =
                 format!("node {id} has promised to bootstrap the cluster under a different id");
@@ -313,7 +313,7 @@ impl Node {
         }
         self.inner.statuses.has_founded.store(true, Ordering::Relaxed);
         tracing::info!(cluster = founding.cluster_id, node = self.id(), "bootstrapped the cluster");
-        self.engine().set_feature_level(founding.feature_level.max(1));
+        self.engine().set_feature_level(founding.feature_level);
         self.open_metadata().map_err(|error| self.metadata_open_error(error))
     }
 
@@ -364,7 +364,7 @@ impl Node {
 
     fn create_metadata(&self, machine: Box<MetadataMachine>) -> Result<(), ReplicaError> {
         let corrupt = |detail: &str| StorageError::Corrupt {
-            path: self.inner.config.data_dir.join("founding"),
+            path: self.inner.config.data_dir.join(bootstrap::FILE_NAME),
             index: 0,
             detail: detail.to_owned(),
         };
@@ -512,6 +512,7 @@ impl Node {
                 }
                 Ok(_) => {
                     runs.set_replaced(boot_counter);
+                    migration::migrate(self).await;
                     self.inner.membership.set_registered(true);
                     // Missing replicas may be created from now on.
                     self.inner.replicas.revisit([METADATA_GROUP]);
@@ -625,8 +626,7 @@ impl Node {
     /// support that level, because the node would misapply metadata commands.
     fn check_own_level(&self) {
         let (own, cluster) = (self.inner.deps.feature_level, self.shared_view().feature_level);
-        // Assume level 1 while there is no cluster, or its nodes report no level.
-        self.engine().set_feature_level(cluster.max(1));
+        self.engine().set_feature_level(cluster);
         if cluster > own {
             let version = env!("CARGO_PKG_VERSION");
             self.inner.misconfigured.store(true, Ordering::Release);
@@ -646,7 +646,6 @@ impl Node {
                 view.nodes.values().map(|n| (n.id, n.internal_address.clone())).collect()
             };
             peers_changed = addresses(view) != addresses(&new);
-            self.publish_copy(&new);
             *view = Arc::new(new);
         });
         if peers_changed {

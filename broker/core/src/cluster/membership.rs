@@ -10,6 +10,7 @@ pub(super) mod identity;
 pub(super) mod joined;
 pub(super) mod joining;
 pub(super) mod majority;
+pub(super) mod migration;
 pub(super) mod quorum;
 pub(super) mod rollback_timer;
 pub(super) mod run_keeper;

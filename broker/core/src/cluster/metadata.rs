@@ -14,6 +14,7 @@ mod nodes;
 mod queues;
 mod recovery;
 mod rejected_topics;
+mod replay;
 mod requests;
 #[cfg(test)]
 mod simulation;
@@ -23,7 +24,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
     self, Founding, MetadataCommand, MetadataImage, MetadataOutcome, NodeImage, PartitionImage,
@@ -124,7 +124,7 @@ impl Metadata {
             let node = state.new_node(member.node_id, member);
             state.nodes.insert(member.node_id, node);
         }
-        if state.feature_level >= feature_level::BALANCE {
+        if state.feature_level >= replay::BALANCE {
             state.balance.is_on = true;
             state.choose_founding_voters();
         }
@@ -179,7 +179,7 @@ impl Metadata {
             Some(Command::GrantLease(grant)) => self.grant_lease(self.id_floor + index, grant),
             Some(Command::RecoverMetadata(recover)) => {
                 self.tiering.record_recovery(command.time_ms);
-                if self.feature_level >= feature_level::OWNERSHIP {
+                if self.feature_level >= replay::OWNERSHIP {
                     self.tiering.ownership_mut().record_recovery(recover.id_floor);
                 }
                 self.recover(recover)
@@ -267,7 +267,7 @@ impl Metadata {
         self.rejected_topics.remove(&create.name);
         self.epoch_floors.topic_created(&create.name);
         self.record_topic_origin(create, command.mirror_id);
-        if self.feature_level >= feature_level::TIERING {
+        if self.feature_level >= replay::TIERING {
             self.tiering.topic_configured(&create.name, &BTreeMap::new(), &create.config);
         }
         MetadataOutcome::default()
@@ -290,7 +290,7 @@ impl Metadata {
                 replicas.push((self.next_replica_id, *node));
                 self.next_replica_id += 1;
             }
-            if placement.is_pinned && self.feature_level >= feature_level::BALANCE {
+            if placement.is_pinned && self.feature_level >= replay::BALANCE {
                 self.balance.pin(group);
             }
             partitions.push(PartitionView { group, replicas, ..PartitionView::default() });
@@ -334,7 +334,7 @@ impl Metadata {
     fn update_topic(&mut self, update: &internal::UpdateTopic) -> MetadataOutcome {
         // Reject the update if the topic was recreated: it was validated, and any data deletion
         // that it causes was confirmed, only for the topic with this id.
-        let has_id = self.feature_level >= feature_level::CHECKED_COMMANDS && !update.id.is_empty();
+        let has_id = self.feature_level >= replay::CHECKED_COMMANDS && !update.id.is_empty();
         if has_id && self.topics.get(&update.name).is_some_and(|topic| topic.id != update.id) {
             let message = format!("topic '{}' was deleted and created again", update.name);
             return rejected("UNKNOWN_TOPIC", &message);
@@ -344,12 +344,12 @@ impl Metadata {
         };
         let changed = topic_config::changed(&topic.config, &update.set, &update.unset);
         // Two concurrent updates may each be valid, and still contradict each other.
-        if self.feature_level >= feature_level::CHECKED_COMMANDS
+        if self.feature_level >= replay::CHECKED_COMMANDS
             && let Err(error) = topic_config::check_combination(&changed)
         {
             return outcome(Err(error));
         }
-        if self.feature_level >= feature_level::TIERING {
+        if self.feature_level >= replay::TIERING {
             if let Err(error) = self.tiering.check_change(topic, &changed) {
                 return outcome(Err(error));
             }
@@ -376,7 +376,7 @@ impl Metadata {
     ) -> MetadataOutcome {
         let last_epoch = command.last_leader_epoch;
         if let Some(topic) = self.topics.get(&delete.name).filter(|topic| topic.id == delete.id) {
-            if self.feature_level >= feature_level::LOG_HISTORY {
+            if self.feature_level >= replay::LOG_HISTORY {
                 let raft_groups = topic.partitions.iter().map(|partition| partition.group);
                 let recoveries = raft_groups.clone().map(|it| self.log_history.recovery_epoch(it));
                 self.epoch_floors.topic_deleted(&topic.name, recoveries.fold(last_epoch, u64::max));
@@ -425,7 +425,7 @@ impl Metadata {
     /// Whether a producer may have written to a log of `topic` that no longer exists: the log was
     /// deleted or truncated, or belongs to another cluster that issued the producer id.
     pub(super) fn may_have_lost_producer(&self, topic: &str, producer_id: i64) -> bool {
-        self.feature_level < feature_level::LOG_HISTORY
+        self.feature_level < replay::LOG_HISTORY
             || producer_id >= self.next_producer_id
             || self.log_history.may_have_lost(topic, producer_id)
     }
@@ -485,7 +485,7 @@ impl Metadata {
         self.next_replica_id = next_replica_id;
         self.topics.replace_partition(partition);
         self.record_desired_replicas(reassign);
-        if self.feature_level >= feature_level::BALANCE {
+        if self.feature_level >= replay::BALANCE {
             self.balance.move_started(reassign);
         }
         MetadataOutcome::default()
@@ -584,8 +584,7 @@ impl Metadata {
             group_configs: group_configs::to_image(&self.group_configs),
             cluster_configs: self.cluster_config.to_image(),
             replication_rates: self.replication_rates.to_image(),
-            balance: (self.feature_level >= feature_level::BALANCE)
-                .then(|| self.balance.to_image()),
+            balance: (self.feature_level >= replay::BALANCE).then(|| self.balance.to_image()),
             requests: self.requests.to_image(),
             rejected_topics: self.rejected_topics.iter().cloned().collect(),
         }

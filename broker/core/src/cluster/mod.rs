@@ -27,7 +27,6 @@ mod readiness;
 mod reconcile;
 mod recovery;
 mod registry;
-pub mod released;
 mod remote_reads;
 mod saved_message;
 mod segment_transfers;
@@ -49,7 +48,8 @@ pub use health::{
     Availability, Cutoff, DeadNode, Health, Minority, Observations, PartitionNames, Survey,
 };
 pub use highwater_wire::internal::StopMirroredTopics as MirrorStop;
-pub use membership::bootstrap::FEATURE_LEVEL;
+pub use membership::bootstrap::{FEATURE_LEVEL, check_version};
+pub use membership::migration::may_need_migration;
 pub use membership::rollback_timer::FINALIZE_AFTER_MS;
 pub use metadata::{removed_message, was_removed};
 pub use node::Node;
@@ -69,8 +69,7 @@ pub use recovery::set_aside::SetAsideCopies;
 pub use recovery::uploads::plan::{RecoveryPlan, SurvivingCopy};
 pub use recovery::{Recovery, Repairs};
 pub use registry::check_service_name;
-#[expect(deprecated, reason = "names of the first release are still names")]
-pub use registry::{Lease, Registry, Service, ServiceInstances};
+pub use registry::{Lease, Registry, ServiceInstances};
 pub use segment_transfers::SegmentTransfers;
 pub use settings::cluster_config;
 pub use settings::group_config;
@@ -88,4 +87,4 @@ pub use view::queues::{QUEUES_MAX, QueueId, QueueStart, QueueView};
 pub use view::remote_ownership::{OwnClaim, Ownership, OwnershipChange};
 pub use view::shared_view::SharedView;
 pub use view::tiering::TieringCatalog;
-pub use view::{ClusterView, NodeView, PartitionView, ReadyState, TopicView};
+pub use view::{NodeView, PartitionView, ReadyState, TopicView};

@@ -149,13 +149,11 @@ impl Node {
     }
 
     /// Returns the decompressor that all replicas and listeners share.
-    #[doc(hidden)]
     pub fn decompressor(&self) -> Arc<crate::budget::Decompressor> {
         self.engine().decompressor()
     }
 
     /// Returns the cluster time for a decision that cannot be undone. Fails if that has to wait.
-    #[doc(hidden)]
     pub fn trusted_time_ms(&self) -> Result<i64, BrokerError> {
         self.inner.cluster_clock.trusted_ms().ok_or_else(|| BrokerError::NotReady {
             why: "the nodes' clocks have jumped or disagree: see 'broker-cli cluster health'"
@@ -174,27 +172,19 @@ impl Node {
 
     /// Returns the cluster's feature level, or this node's own while it has no cluster.
     pub fn feature_level(&self) -> u32 {
-        match self.shared_view().feature_level {
+        match self.inner.metadata.view.borrow().feature_level {
             0 => self.inner.deps.feature_level,
             level => level,
         }
     }
 
-    /// Returns the highest feature level that another node is known to support.
-    #[doc(hidden)]
-    pub fn feature_level_of(&self, node: NodeId) -> u32 {
-        self.inner.peers.level(node).max(self.shared_view().feature_level)
-    }
-
     /// Returns this node's view of the cluster.
-    #[doc(hidden)]
     pub fn shared_view(&self) -> Arc<SharedView> {
         self.inner.metadata.view.borrow().clone()
     }
 
     /// Returns the view once this node is a member and has caught up with the metadata since it
     /// started. Until then the view may be stale, and this fails with `NotReady` and the reason.
-    #[doc(hidden)]
     pub fn shared_member_view(&self) -> Result<Arc<SharedView>, BrokerError> {
         let view = self.shared_view();
         if view.cluster_id.is_empty() {
@@ -242,7 +232,6 @@ impl Node {
     }
 
     /// Subscribes to changes of [`Node::shared_view`].
-    #[doc(hidden)]
     pub fn watch_shared_view(&self) -> watch::Receiver<Arc<SharedView>> {
         self.inner.metadata.view.subscribe()
     }
@@ -254,7 +243,6 @@ impl Node {
     }
 
     /// Completes once the node has transferred its leaderships, or given up, and stops its replicas.
-    #[doc(hidden)]
     pub async fn stopped(&self) {
         self.inner.cancel.cancelled().await;
     }
@@ -355,7 +343,6 @@ impl Node {
     }
 
     /// Fails if only a mirror may change the topic, which the caller must have looked up.
-    #[doc(hidden)]
     pub fn check_writable(&self, topic: &str) -> Result<(), BrokerError> {
         if self.inner.metadata.view.borrow().mirrors.is_empty() {
             return Ok(());
@@ -367,7 +354,6 @@ impl Node {
 
     /// Like [`Self::check_writable`], but never rejects a topic that was promoted before the call.
     /// Publishers do not retry a rejection.
-    #[doc(hidden)]
     pub async fn confirm_writable(&self, topic: &str) -> Result<(), BrokerError> {
         if self.check_writable(topic).is_ok() {
             return Ok(());
@@ -410,7 +396,6 @@ impl Node {
     }
 
     /// Like [`Node::route`], for a topic that [`Node::topic`] has just returned.
-    #[doc(hidden)]
     pub fn route_partition(
         &self,
         topic: &TopicView,
@@ -476,14 +461,12 @@ impl Node {
     }
 
     /// Returns the disk space, if known, and whether it is so low that publishing is rejected.
-    #[doc(hidden)]
     pub fn disk(&self) -> (Option<DiskSpace>, bool) {
         let Inner { deps, config, .. } = &*self.inner;
         (deps.disk.space(&config.data_dir).ok().flatten(), self.is_disk_full())
     }
 
     /// Whether the disk is so full that publishing is rejected.
-    #[doc(hidden)]
     pub fn is_disk_full(&self) -> bool {
         self.engine().is_disk_full()
     }
@@ -500,7 +483,6 @@ impl Node {
     }
 
     /// Like [`Self::is_alive`], but also true if a message arrived within `silence_max`.
-    #[doc(hidden)]
     pub fn was_alive_within(&self, node: NodeId, silence_max: Duration) -> bool {
         self.is_alive(node) || self.inner.peers.was_seen_within(node, silence_max)
     }

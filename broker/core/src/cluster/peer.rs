@@ -37,30 +37,8 @@ pub enum PeerError {
     },
 }
 
-impl PeerError {
-    /// Returns the error for a method that the node lacks.
-    #[doc(hidden)]
-    pub fn unimplemented(address: &str) -> Self {
-        Self::Refused {
-            address: address.to_owned(),
-            reason: "UNIMPLEMENTED".to_owned(),
-            message: "the node runs an older version".to_owned(),
-            metadata: std::collections::BTreeMap::new(),
-        }
-    }
-
-    /// Whether the node lacks the method.
-    #[doc(hidden)]
-    pub fn is_unimplemented(&self) -> bool {
-        matches!(self, Self::Refused { reason, .. } if reason == "UNIMPLEMENTED")
-    }
-}
-
 macro_rules! define_trait {
-    (
-        required { $($name:ident($request:ty) -> $response:ty = $path:literal $(, $_a:expr)+;)* }
-        optional { $($later:ident($input:ty) -> $output:ty = $later_path:literal $(, $_b:expr)+;)* }
-    ) => {
+    ($($name:ident($request:ty) -> $response:ty = $path:literal $(, $_client:expr)+;)*) => {
         /// Unary calls to another node's internal address. Each has a deadline of a few seconds, in
         /// addition to any wait that its request specifies.
         #[async_trait]
@@ -70,19 +48,12 @@ macro_rules! define_trait {
                 async fn $name(&self, address: &str, request: $request)
                     -> Result<$response, PeerError>;
             )*
-            $(
-                #[doc = concat!("Calls `", $later_path, "`. By default it fails, as on an older node.")]
-                async fn $later(&self, address: &str, _request: $input) -> Result<$output, PeerError> {
-                    Err(PeerError::unimplemented(address))
-                }
-            )*
         }
     };
 }
 crate::with_peer_calls!(define_trait);
 
 /// Returns which of `streams` streams to a peer carries a Raft group's messages.
-#[doc(hidden)]
 pub fn stream_of(group: u64, streams: usize) -> usize {
     crate::replica::engine::worker_of(group, streams)
 }

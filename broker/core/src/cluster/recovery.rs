@@ -58,14 +58,12 @@ struct LostGroup {
 }
 
 /// The recovery of Raft groups, as one node coordinates or executes it.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct Recovery<'a> {
     node: &'a Node,
 }
 
 /// The repair of one node's replicas from those on the others.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct Repairs<'a> {
     node: &'a Node,
@@ -78,12 +76,10 @@ pub(crate) struct Fencing<'a> {
 }
 
 impl Node {
-    #[doc(hidden)]
     pub fn recovery(&self) -> Recovery<'_> {
         Recovery { node: self }
     }
 
-    #[doc(hidden)]
     pub fn repairs(&self) -> Repairs<'_> {
         Repairs { node: self }
     }

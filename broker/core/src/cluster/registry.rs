@@ -46,9 +46,6 @@ pub struct Lease {
 
 /// A service's instances by id.
 pub type ServiceInstances = BTreeMap<String, Lease>;
-/// The former name of [`ServiceInstances`].
-#[deprecated(note = "it is called ServiceInstances")]
-pub type Service = ServiceInstances;
 
 /// The registered services. Successive states share the services that did not change.
 #[derive(Clone, Debug, Default)]

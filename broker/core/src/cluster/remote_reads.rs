@@ -11,7 +11,6 @@ use crate::replica::{Downloader, DownloaderConfig};
 impl Node {
     /// Lets the replicas read their remote records from `store` until the node stops, with up to
     /// `cache_bytes` of files in the data directory. Call it at most once.
-    #[doc(hidden)]
     pub fn start_remote_reads(&self, store: Arc<dyn Store>, cache_bytes: u64) {
         let (deps, views) = (&self.inner.deps, self.watch_shared_view());
         let directory_of = move |group: GroupId| {

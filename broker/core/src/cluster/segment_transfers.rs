@@ -43,7 +43,6 @@ struct Interrupted {
 }
 
 /// One node's part in the transfers, as a sender and as a receiver.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct SegmentTransfers<'a> {
     pub node: &'a Node,

@@ -22,7 +22,6 @@ impl Node {
 
     /// Transfers the leaderships of a node that has announced its stop, while it still serves
     /// everything. Gives up after half of `shutdown_ms_max`; [`Node::stop`] then continues.
-    #[doc(hidden)]
     pub async fn transfer_leaderships_early(&self) {
         debug_assert!(self.is_stop_announced(), "other nodes would transfer them back");
         let timeout = Duration::from_millis(self.inner.config.shutdown_ms_max / 2);
@@ -33,7 +32,6 @@ impl Node {
 
     /// Like [`Node::stop`], but keeps forwarding requests after it has transferred its
     /// leaderships, until `drained` completes. `shutdown_ms_max` limits both together.
-    #[doc(hidden)]
     pub async fn stop_after(&self, drained: BoxFuture<'_, ()>) {
         self.announce_stop();
         if self.inner.stopping.send_replace(true) {
@@ -71,7 +69,6 @@ impl Node {
 
     /// Like [`Node::abandon`], but does not wait. Does nothing if the node has stopped, or after a
     /// fatal fault, because stopping the threads writes to the disk.
-    #[doc(hidden)]
     pub fn abandon_in_background(&self) {
         if self.inner.cancel.is_cancelled() || self.inner.fault.borrow().is_some() {
             return;

@@ -1,14 +1,12 @@
 //! Shows a node's internals to the tests that need a whole broker.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_storage::StorageError;
 
 use super::proposals::tombstones;
-use super::{ClusterView, GroupId, Node};
+use super::{GroupId, Node};
 
-#[doc(hidden)]
 impl Node {
     pub const TOMBSTONE_AGE_MIN: Duration = tombstones::TOMBSTONE_AGE_MIN;
     pub const TOMBSTONE_POLL_INTERVAL: Duration = tombstones::TOMBSTONE_POLL_INTERVAL;
@@ -19,9 +17,5 @@ impl Node {
 
     pub fn raft_groups_on_disk(&self) -> Result<Vec<GroupId>, StorageError> {
         self.engine().groups_on_disk()
-    }
-
-    pub fn last_published_copy(&self) -> Arc<ClusterView> {
-        self.inner.metadata.copied_view.borrow().clone()
     }
 }

@@ -19,7 +19,7 @@ use highwater_wire::v1::TopicOption;
 pub use self::describe::settings;
 pub use self::describe::{Setting, ValueKind};
 pub use self::kafka::ACCEPTS_DEAD_LETTERS;
-pub use self::rules::{adapt_to_level, check_combination, check_replicas};
+pub use self::rules::{check_combination, check_level, check_replicas};
 pub use self::tiering::{TieringConfig, check_tiering};
 pub(crate) use self::tiering::{TopicHistory, check_tiering_change};
 pub use self::timestamps::TimestampPolicy;
@@ -296,7 +296,6 @@ fn effective<'a>(config: &'a BTreeMap<String, String>, name: &str) -> &'a str {
 
 impl TopicKey {
     /// The accepted values, if the key takes one of a fixed set of words.
-    #[doc(hidden)]
     pub fn words(&self) -> &'static [&'static str] {
         if let Kind::Word(words) = self.kind { words } else { &[] }
     }

@@ -3,7 +3,6 @@
 pub(super) mod authorization_marker;
 pub(super) mod confirmation;
 pub(super) mod confirmation_state;
-pub(super) mod copied_view;
 pub(super) mod kept_filters;
 pub(super) mod metadata_client;
 pub(super) mod mirrors;
@@ -14,34 +13,8 @@ pub(super) mod tiering;
 pub(super) mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use super::registry::Registry;
 use super::{GroupId, NodeId, ReplicaId};
-
-/// The cluster as this node knows it; immutable, replaced as a whole.
-#[derive(Clone, Debug, Default)]
-pub struct ClusterView {
-    /// The cluster's id; empty before bootstrap.
-    pub cluster_id: String,
-    /// The cluster's feature level.
-    pub feature_level: u32,
-    /// Increases with every change, including leader changes.
-    pub version: u64,
-    /// Index of the last applied metadata command. Unlike `version`, it is comparable across nodes.
-    pub metadata_index: u64,
-    /// Nodes by id.
-    pub nodes: BTreeMap<NodeId, NodeView>,
-    /// Nodes that were removed.
-    pub removed_nodes: Vec<NodeId>,
-    /// Topics by name.
-    pub topics: BTreeMap<String, Arc<TopicView>>,
-    /// Services and their instances.
-    pub registry: Arc<Registry>,
-    /// Last known leader and epoch of each Raft group, from local replicas and leaders'
-    /// announcements.
-    pub leaders: BTreeMap<GroupId, (NodeId, u64)>,
-}
 
 /// A node of the cluster.
 #[derive(Clone, Debug)]
@@ -113,7 +86,6 @@ impl PartitionView {
     }
 
     /// Returns the nodes of its replicas, without those that a reassignment is adding.
-    #[doc(hidden)]
     pub fn replica_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.replicas.iter().map(|(_, node)| *node)
     }
@@ -128,12 +100,6 @@ impl PartitionView {
     pub(crate) fn holders(&self) -> BTreeSet<NodeId> {
         let all = self.replicas.iter().chain(&self.target).chain(&self.leaving);
         all.map(|(_, node)| *node).collect()
-    }
-
-    /// The former name of [`PartitionView::target_nodes`].
-    #[deprecated(note = "renamed to `target_nodes`")]
-    pub fn destined(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.target_nodes()
     }
 
     /// Whether a replica is an initial member: one that the Raft group was created with.
@@ -153,7 +119,6 @@ pub struct ReadyState {
 
 impl ReadyState {
     /// The first word of a check that has not passed. It is part of the `/readyz` format.
-    #[doc(hidden)]
     pub const WAITING: &str = "waiting";
 
     /// Returns the first check that has not passed.
@@ -162,7 +127,6 @@ impl ReadyState {
     }
 
     /// Returns the checks that have not passed, and the replicas that are out of service.
-    #[doc(hidden)]
     pub fn problems(&self) -> impl Iterator<Item = &str> {
         self.checks.iter().filter_map(|check| match check.starts_with(Self::WAITING) {
             true => Some(check.as_str()),

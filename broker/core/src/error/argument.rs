@@ -50,7 +50,7 @@ impl Argument {
         }
     }
 
-    /// The error's `field`. Nodes before 0.5.0 derive their Kafka error code from it.
+    /// The error's `field`.
     pub fn name(self) -> &'static str {
         match self {
             Self::TopicName => "topic name",
@@ -89,17 +89,6 @@ impl Argument {
 
     pub fn from_code(code: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.code() == code)
-    }
-
-    /// Recognises a rejection by a metadata leader before 0.5.0, which sends no code. These are the
-    /// fields that those releases wrote, whatever [`Self::name`] returns today.
-    pub(crate) fn from_released_field(field: &str) -> Option<Self> {
-        match field.split_once(" '").map_or(field, |(name, _)| name) {
-            "topic name" => Some(Self::TopicName),
-            "config" => Some(Self::TopicConfig),
-            "credential" => Some(Self::MissingCredential),
-            _ => None,
-        }
     }
 }
 

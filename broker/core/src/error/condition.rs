@@ -53,7 +53,6 @@ pub enum ConditionError {
 }
 
 impl ConditionError {
-    #[doc(hidden)]
     pub fn reason(&self) -> &'static str {
         match self {
             Self::WrongOffset { .. } => "WRONG_OFFSET",

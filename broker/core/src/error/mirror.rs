@@ -21,23 +21,19 @@ pub enum MirrorErrorKind {
 }
 
 impl MirrorErrorKind {
-    #[doc(hidden)]
     pub const ALL: [Self; 5] =
         [Self::ReadOnlyTopic, Self::Unknown, Self::Exists, Self::PromoteRefused, Self::Active];
 
     /// Returns an error of this kind. `why` is the whole message.
-    #[doc(hidden)]
     pub fn error(self, why: impl Into<String>) -> BrokerError {
         BrokerError::Mirror { kind: self, why: why.into() }
     }
 
     /// The error for a mirror that does not exist.
-    #[doc(hidden)]
     pub fn unknown(name: &str) -> BrokerError {
         Self::Unknown.error(format!("mirror '{}' does not exist", excerpt(name)))
     }
 
-    #[doc(hidden)]
     pub fn from_error(error: &BrokerError) -> Option<Self> {
         match error {
             BrokerError::Mirror { kind, .. } => Some(*kind),
@@ -45,12 +41,10 @@ impl MirrorErrorKind {
         }
     }
 
-    #[doc(hidden)]
     pub fn from_reason(reason: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.reason() == reason)
     }
 
-    #[doc(hidden)]
     pub fn reason(self) -> &'static str {
         match self {
             Self::ReadOnlyTopic => "READ_ONLY_TOPIC",

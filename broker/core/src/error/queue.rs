@@ -22,25 +22,21 @@ pub enum QueueErrorKind {
 
 impl QueueErrorKind {
     /// Returns an error of this kind. `why` is the whole message.
-    #[doc(hidden)]
     pub fn error(self, why: impl Into<String>) -> BrokerError {
         BrokerError::Queue { kind: self, why: why.into() }
     }
 
     /// The error for a queue that does not exist.
-    #[doc(hidden)]
     pub fn unknown(name: &str) -> BrokerError {
         let name = excerpt(name);
         Self::Unknown.error(format!("queue '{name}' does not exist"))
     }
 
     /// The error for a name that is in use by a queue of `topic`.
-    #[doc(hidden)]
     pub fn exists(name: &str, topic: &str) -> BrokerError {
         Self::Exists.error(format!("queue '{name}' already exists, on topic '{topic}'"))
     }
 
-    #[doc(hidden)]
     pub fn from_error(error: &BrokerError) -> Option<Self> {
         match error {
             BrokerError::Queue { kind, .. } => Some(*kind),
@@ -48,7 +44,6 @@ impl QueueErrorKind {
         }
     }
 
-    #[doc(hidden)]
     pub fn reason(self) -> &'static str {
         match self {
             Self::Unknown => "UNKNOWN_QUEUE",

@@ -57,18 +57,15 @@ impl SchemaErrorKind {
     ];
 
     /// Returns an error of this kind. `why` is the whole message.
-    #[doc(hidden)]
     pub fn error(self, why: impl Into<String>) -> BrokerError {
         BrokerError::Schema { kind: self, why: why.into() }
     }
 
     /// Returns the kind of a local or forwarded error.
-    #[doc(hidden)]
     pub fn from_reason(reason: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.reason() == reason)
     }
 
-    #[doc(hidden)]
     pub fn reason(self) -> &'static str {
         match self {
             Self::UnknownSubject => "UNKNOWN_SUBJECT",

@@ -32,7 +32,6 @@ pub enum TransactionErrorKind {
 
 impl TransactionErrorKind {
     /// All kinds. Nodes send a kind as its position here, so new ones go last.
-    #[doc(hidden)]
     pub const ALL: [Self; 11] = [
         Self::Unknown,
         Self::Fenced,
@@ -48,12 +47,10 @@ impl TransactionErrorKind {
     ];
 
     /// Returns an error of this kind. `why` is the whole message.
-    #[doc(hidden)]
     pub fn error(self, why: impl Into<String>) -> BrokerError {
         BrokerError::Transaction { kind: self, why: why.into() }
     }
 
-    #[doc(hidden)]
     pub fn from_error(error: &BrokerError) -> Option<Self> {
         match error {
             BrokerError::Transaction { kind, .. } => Some(*kind),

@@ -32,7 +32,7 @@ kinds! {
     NoMajority = "no_majority", Problem;
     TlsModeMismatch = "tls_mode_mismatch", Problem;
 
-    // What a node finds about itself. `NodeProblem` is any problem of a node before feature level 9.
+    // What a node finds about itself.
     NodeNotReady = "node_not_ready", Problem;
     DiskFull = "disk_full", Problem;
     DiskStalled = "disk_stalled", Problem;
@@ -47,7 +47,6 @@ kinds! {
     ConnectionsRejected = "connections_rejected", Problem;
     JoinsRejected = "joins_rejected", Problem;
     AuthorizationBypassed = "authorization_bypassed", Problem;
-    NodeProblem = "node_problem", Problem;
     CertificateWarning = "certificate_warning", Notice;
     SetAsideCopies = "set_aside_copies", Notice;
     LogMaintenanceFailing = "log_maintenance_failing", Notice;

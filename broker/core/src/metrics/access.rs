@@ -65,7 +65,6 @@ impl Metrics {
     }
 
     /// Sets whether the node rejects clients because its users and permissions may be outdated.
-    #[doc(hidden)]
     pub fn set_access_unconfirmed(&self, is_unconfirmed: bool) {
         self.access.unconfirmed.set(i64::from(is_unconfirmed));
     }

@@ -31,7 +31,6 @@ impl BudgetSeries {
 
 impl Metrics {
     /// Counts `bytes` as reserved for a reader until the guard is dropped.
-    #[doc(hidden)]
     pub fn reader_memory_reserved(&self, bytes: usize) -> GaugeGuard {
         GaugeGuard::add(&self.budget.reserved_bytes, i64::try_from(bytes).unwrap_or(i64::MAX))
     }

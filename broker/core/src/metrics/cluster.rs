@@ -107,7 +107,6 @@ impl ClusterFigures {
 
 impl Metrics {
     /// `None` removes the series, for a node that does not know the cluster yet.
-    #[doc(hidden)]
     pub fn set_cluster_figures(&self, figures: Option<ClusterFigures>) {
         *self.cluster.lock() = figures;
     }

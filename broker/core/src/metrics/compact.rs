@@ -48,7 +48,6 @@ impl OwnSeries {
 impl Metrics {
     /// Chooses the topics and queues that compact metrics name. Each comes with a number that
     /// increases with the time of its creation, and is the same on all nodes.
-    #[doc(hidden)]
     pub fn choose_own_series<'a>(
         &self,
         topics: impl Iterator<Item = (u64, &'a str)>,

@@ -30,13 +30,11 @@ impl ConditionSeries {
 
 impl Metrics {
     /// Counts a batch that was acknowledged without being written again.
-    #[doc(hidden)]
     pub fn duplicate_acknowledged(&self) {
         self.conditions.duplicates.inc();
     }
 
     /// Counts a committed claim of a writer fence.
-    #[doc(hidden)]
     pub fn fence_claimed(&self) {
         self.conditions.fence_claims.inc();
     }

@@ -38,20 +38,17 @@ impl FetchSessionSeries {
 
 impl Metrics {
     /// Records the size of the fetch session cache.
-    #[doc(hidden)]
     pub fn fetch_sessions_cached(&self, sessions: usize, slots: usize) {
         self.fetch_sessions.sessions.set(i64::try_from(sessions).unwrap_or(i64::MAX));
         self.fetch_sessions.slots.set(i64::try_from(slots).unwrap_or(i64::MAX));
     }
 
     /// Counts a fetch session for which the cache had no room.
-    #[doc(hidden)]
     pub fn fetch_session_evicted(&self) {
         self.fetch_sessions.evictions.inc();
     }
 
     /// Counts the partitions that a Kafka fetch visited.
-    #[doc(hidden)]
     pub fn fetch_visited(&self, partitions: usize) {
         self.fetch_sessions.partition_visits.inc_by(partitions as u64);
     }

@@ -40,12 +40,10 @@ impl HealthSeries {
 
 impl Metrics {
     /// Returns the node's own findings. They are kept here, because every part of a node has this.
-    #[doc(hidden)]
     pub fn findings(&self) -> &FindingBoard {
         &self.health.board
     }
 
-    #[doc(hidden)]
     pub fn set_health_findings(&self, findings: &[v1::HealthFinding]) {
         let labels = findings.iter().map(|it| FindingLabels {
             kind: it.kind.clone(),

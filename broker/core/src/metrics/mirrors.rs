@@ -40,7 +40,6 @@ impl MirrorSeries {
 
 impl Metrics {
     /// `None` removes a series.
-    #[doc(hidden)]
     pub fn set_mirror_figures(
         &self,
         mirror: &str,

@@ -243,7 +243,6 @@ impl Metrics {
     }
 
     /// Replaces the number of partitions with an unknown lag, by group and topic.
-    #[doc(hidden)]
     pub fn set_partitions_without_offset(
         &self,
         counts: impl IntoIterator<Item = ((String, String), u64)>,
@@ -252,7 +251,6 @@ impl Metrics {
     }
 
     /// Replaces the number of records behind open transactions, by group and topic.
-    #[doc(hidden)]
     pub fn set_held_back_records(&self, counts: impl IntoIterator<Item = ((String, String), u64)>) {
         *self.topics.held_back_records.lock() = counts.into_iter().map(label).collect();
     }

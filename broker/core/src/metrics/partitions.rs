@@ -44,7 +44,6 @@ impl PartitionFigures {
 }
 
 impl Metrics {
-    #[doc(hidden)]
     pub fn set_partition_figures(&self, figures: PartitionFigures) {
         *self.partitions.lock() = figures;
     }

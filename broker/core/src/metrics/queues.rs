@@ -164,20 +164,17 @@ impl QueueSeries {
 
 impl Metrics {
     /// Counts delivered messages, of which `repeated` had failed before.
-    #[doc(hidden)]
     pub fn queue_delivered(&self, count: u64, repeated: u64) {
         self.queues.deliveries.inc_by(count);
         self.queues.redeliveries.inc_by(repeated);
     }
 
     /// Counts receipts with one outcome.
-    #[doc(hidden)]
     pub fn queue_settled(&self, outcome: &'static str, count: u64) {
         self.queues.settlements.get_or_create(&OutcomeLabels { outcome }).inc_by(count);
     }
 
     /// Replaces the figures of all queues.
-    #[doc(hidden)]
     pub fn set_queue_figures(&self, figures: Vec<QueueFigures>) {
         *self.queues.figures.lock() = figures;
     }

@@ -124,13 +124,11 @@ impl ScheduleSeries {
 }
 
 impl Metrics {
-    #[doc(hidden)]
     pub fn count_schedules(&self, counts: &ScheduleCounts) {
         self.schedules.count(counts);
     }
 
     /// Replaces a coordinator's figures, or removes them once it has stopped.
-    #[doc(hidden)]
     pub fn set_schedule_figures(&self, id: (u64, u64), figures: Option<ScheduleFigures>) {
         let mut all = self.schedules.figures.lock();
         match figures {

@@ -41,12 +41,10 @@ impl SchemaSeries {
 }
 
 impl Metrics {
-    #[doc(hidden)]
     pub fn schema_rejected(&self) {
         self.schemas.rejections.inc();
     }
 
-    #[doc(hidden)]
     pub fn set_schema_usage(&self, usage: SchemaUsage) {
         self.schemas.schemas.set(gauge_value(usage.schemas as u64));
         self.schemas.bytes.set(gauge_value(usage.bytes as u64));

@@ -72,44 +72,37 @@ impl TieringSeries {
 
 impl Metrics {
     /// Records the state of the tiered partitions that this node leads.
-    #[doc(hidden)]
     pub fn set_remote_state(&self, bytes: u64, pending_age: Duration) {
         self.tiering.bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
         self.tiering.pending_age.set(i64::try_from(pending_age.as_secs()).unwrap_or(i64::MAX));
     }
 
     /// Records whether this node is barred from changing the store.
-    #[doc(hidden)]
     pub fn set_remote_not_owner(&self, is_barred: bool) {
         self.tiering.not_owner.set(is_barred.into());
     }
 
     /// Counts an uploaded object's bytes.
-    #[doc(hidden)]
     pub fn remote_object_uploaded(&self, bytes: u64) {
         self.tiering.uploaded_bytes.inc_by(bytes);
     }
 
     /// Counts a deleted object or manifest.
-    #[doc(hidden)]
     pub fn remote_object_deleted(&self) {
         self.tiering.deleted_objects.inc();
     }
 
     /// Records how many objects and manifests the last scrubs found damaged.
-    #[doc(hidden)]
     pub fn set_remote_damage(&self, objects: u64) {
         self.tiering.damaged_objects.set(i64::try_from(objects).unwrap_or(i64::MAX));
     }
 
     /// Counts an object that was uploaded again.
-    #[doc(hidden)]
     pub fn remote_object_repaired(&self) {
         self.tiering.repaired_objects.inc();
     }
 
     /// Counts a failed upload, cleanup or scrub.
-    #[doc(hidden)]
     pub fn tiering_failed(&self) {
         self.tiering.failures.inc();
     }

@@ -93,13 +93,11 @@ impl TransactionSeries {
 
 impl Metrics {
     /// Counts a transaction that ended as `committed`, `aborted` or `timed_out`.
-    #[doc(hidden)]
     pub fn transaction_ended(&self, outcome: &'static str) {
         self.transactions.ended.get_or_create(&OutcomeLabels { outcome }).inc();
     }
 
     /// Replaces the figures of open transactions.
-    #[doc(hidden)]
     pub fn set_transaction_figures(&self, mut figures: TransactionFigures) {
         figures.open.sort_by_key(|(_, age)| Reverse(*age));
         figures.unstable_offsets.sort_by_key(|(_, offsets)| Reverse(*offsets));

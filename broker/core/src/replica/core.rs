@@ -83,7 +83,6 @@ use bytes::Bytes;
 use highwater_storage::{
     Compacted, CompactedManifest, DiskReserve, HardState, Log, StagedCompaction, SyncPoint,
 };
-use highwater_wire::feature_level;
 use highwater_wire::internal::{AppendedAck, Quiesce, ReplicaCheckpoint, ReplicaState};
 use raft::eraftpb::{Message, MessageType};
 use raft::{RawNode, StateRole};
@@ -340,9 +339,6 @@ impl Core {
     /// Sets the feature level that all nodes support.
     pub(crate) fn set_feature_level(&mut self, level: u32) {
         self.feature_level = level;
-        if level >= feature_level::DIGESTS {
-            self.files.start_naming_log();
-        }
     }
 
     /// Puts the replica into service. Must be the first call after `create` or `open`.

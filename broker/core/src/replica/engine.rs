@@ -48,9 +48,8 @@ use crate::open_files::{FileDemand, sealed_segments_max};
 use crate::time::{ClusterClock, TimeReport};
 
 use super::options::log_options;
-#[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use super::options::{
-    NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError, SegmentTransfer,
+    NewReplica, PartitionSettings, PeerSender, ReplicaError, SegmentTransfer,
 };
 pub use super::runtime::assignment::{WORKERS_MAX, worker_of, workers_for};
 
@@ -158,7 +157,6 @@ impl Engine {
     }
 
     /// Starts an engine that shares its node's cluster time.
-    #[doc(hidden)]
     pub fn start_with(
         mut config: EngineConfig,
         cluster_clock: Arc<ClusterClock>,
@@ -197,7 +195,7 @@ impl Engine {
             decompressor: Arc::new(Decompressor::new(Arc::clone(&config.metrics))),
             downloader: OnceLock::new(),
             node: AtomicU64::new(config.node),
-            feature_level: AtomicU32::new(1),
+            feature_level: AtomicU32::new(0),
             config,
             workers,
             journal,
@@ -307,12 +305,6 @@ impl Engine {
         SyncedTree::below(&*self.inner.config.disk, &self.groups_dir()).map(Arc::new)
     }
 
-    /// The former name of [`Self::sync_replica_dirs`].
-    #[deprecated(note = "renamed to `sync_replica_dirs`")]
-    pub fn settle(&self) -> Result<Arc<SyncedTree>, StorageError> {
-        self.sync_replica_dirs()
-    }
-
     /// Opens a replica that is on disk and puts it into service; `None` if the directory holds no
     /// complete replica.
     pub fn open(
@@ -333,17 +325,6 @@ impl Engine {
         synced_tree: &Arc<SyncedTree>,
     ) -> Result<Option<PartitionHandle>, ReplicaError> {
         self.open_inner(group, settings, None, Some(synced_tree))
-    }
-
-    /// The former name of [`Self::open_synced`].
-    #[deprecated(note = "renamed to `open_synced`")]
-    pub fn open_settled(
-        &self,
-        group: u64,
-        settings: PartitionSettings,
-        synced_tree: &Arc<SyncedTree>,
-    ) -> Result<Option<PartitionHandle>, ReplicaError> {
-        self.open_synced(group, settings, synced_tree)
     }
 
     fn open_inner(
@@ -373,8 +354,8 @@ impl Engine {
     ) -> Result<PartitionHandle, ReplicaError> {
         self.check_is_new(&new)?;
         let config = self.core_config(new.group, &new.settings, machine);
-        let (settings, level) = (new.settings, self.inner.feature_level.load(Ordering::Acquire));
-        Ok(self.add(Core::create_at_level(config, new.into(), level)?, settings))
+        let settings = new.settings;
+        Ok(self.add(Core::create(config, new.into())?, settings))
     }
 
     pub(super) fn core_config(
@@ -437,7 +418,6 @@ impl Engine {
     }
 
     /// Whether writes fail for lack of space.
-    #[doc(hidden)]
     pub fn is_disk_full(&self) -> bool {
         self.inner.disk_monitor.is_full()
     }
@@ -499,7 +479,6 @@ impl Engine {
     }
 
     /// Sets the longest that retention waits for an open transaction.
-    #[doc(hidden)]
     pub fn set_transaction_wait_ms(&self, wait_ms: u32) {
         self.inner.transaction_wait_ms.store(wait_ms, Ordering::Relaxed);
         self.inner.replicas.for_each(|_, replica| {
@@ -636,12 +615,6 @@ impl Engine {
         for worker in &self.inner.workers {
             worker.inbox.push(Input::Disconnected { node });
         }
-    }
-
-    /// The former name of [`Self::connection_lost`].
-    #[deprecated(note = "renamed to `connection_lost`")]
-    pub fn broke(&self, node: u64) {
-        self.connection_lost(node);
     }
 
     /// Stops all threads after a final sync. Pending appends fail with an unknown outcome.

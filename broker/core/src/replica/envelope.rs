@@ -10,7 +10,6 @@ use std::path::Path;
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_storage::{EntryMeta, StorageError, StoredEntry};
 use highwater_wire::batch::{self, BatchHeader};
-use highwater_wire::feature_level;
 use raft::eraftpb::{Entry, EntryType};
 
 const VERSION: u8 = 1;
@@ -60,24 +59,6 @@ impl EntryKind {
             11 => Self::Remote,
             _ => return None,
         })
-    }
-
-    /// Returns the cluster feature level that this kind requires. A node rejects every message that
-    /// contains an unknown kind, and would fall behind.
-    pub(crate) fn required_feature_level(self) -> u32 {
-        match self {
-            Self::Batch
-            | Self::NewLeader
-            | Self::Members
-            | Self::AdvanceLogStart
-            | Self::Command => 1,
-            Self::Fence => feature_level::CONDITIONS,
-            Self::Queues => feature_level::QUEUES_ENTRY,
-            Self::Marker => feature_level::TRANSACTIONS,
-            Self::RetireRelays => feature_level::QUEUE_RELAYS,
-            Self::Mirror => feature_level::MIRROR_ENTRY,
-            Self::Remote => feature_level::REMOTE_ENTRY,
-        }
     }
 }
 

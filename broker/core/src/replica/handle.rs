@@ -81,9 +81,7 @@ pub enum Source {
 /// A handle to a local replica. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct PartitionHandle {
-    #[doc(hidden)]
     pub shared: Arc<SharedState>,
-    #[doc(hidden)]
     pub inbox: Arc<Inbox>,
     pub(super) decompressor: Arc<Decompressor>,
 }
@@ -102,7 +100,6 @@ impl PartitionHandle {
 
     /// Appends a batch with `quorum-fsync`, only if it is assigned `base_offset`. Such batches
     /// arrive in bulk, so they share fsyncs instead of syncing inline.
-    #[doc(hidden)]
     pub fn append_at(
         &self,
         batch: Bytes,
@@ -115,7 +112,6 @@ impl PartitionHandle {
 
     /// Appends a batch if `conditions` hold. `may_sync` specifies whether the calling thread may
     /// fsync inline.
-    #[doc(hidden)]
     pub fn append_with(
         &self,
         batch: Bytes,
@@ -143,7 +139,6 @@ impl PartitionHandle {
     }
 
     /// Proposes a state machine command and returns its result once it is applied locally.
-    #[doc(hidden)]
     pub async fn command(&self, command: Bytes) -> Result<Bytes, BrokerError> {
         match self.propose(ProposalBody::Command(command), MaySync::Yes).await {
             Ok(Ok(CoreResponse::Applied(outcome))) => Ok(outcome),
@@ -202,7 +197,6 @@ impl PartitionHandle {
 
     /// Reads entries to repair another replica: at least one, and about `bytes_max` of payload.
     /// Also returns this log's commit index and its terms at the end of the range.
-    #[doc(hidden)]
     pub fn entries(
         &self,
         first_index: u64,
@@ -286,7 +280,6 @@ impl PartitionHandle {
     /// Confirms leadership with a ReadIndex round and returns the replica's state. Its high
     /// watermark covers every batch acknowledged as durable on a quorum before the call. Fails with
     /// `NotLeader` if the replica was deposed.
-    #[doc(hidden)]
     pub async fn read_index(&self) -> Result<ReplicaView, BrokerError> {
         self.check_is_leader()?;
         let (sender, response) = oneshot::channel();
@@ -327,7 +320,6 @@ impl PartitionHandle {
     }
 
     /// Like [`Self::end_offset`], for a reader with `visibility`.
-    #[doc(hidden)]
     pub async fn visible_end_offset(&self, visibility: Visibility) -> Result<u64, BrokerError> {
         Ok(visibility.end_offset(&self.acknowledged_view().await?))
     }
@@ -350,15 +342,8 @@ impl PartitionHandle {
 
     /// Adds `key` to `ready` at the replica's next change. Call it before reading the replica, and
     /// always with the same `ready` and `key`. It allocates only when the replica is another one.
-    #[doc(hidden)]
     pub fn arm_watch(&self, watch: &mut Watch, ready: &Arc<ReadySet>, key: usize) {
         watch.arm(&self.shared.watchers, ready, key);
-    }
-
-    /// The former name of [`Self::is_established_leader`].
-    #[deprecated(note = "renamed to `is_established_leader`")]
-    pub fn is_settled(&self) -> bool {
-        self.is_established_leader()
     }
 
     /// First offset that is not readable yet.
@@ -377,20 +362,17 @@ impl PartitionHandle {
     }
 
     /// The next offset to be assigned.
-    #[doc(hidden)]
     pub fn log_end_offset(&self) -> u64 {
         self.shared.view.borrow().log_end_offset
     }
 
     /// Returns the latest epoch that is at most `leader_epoch`, and its end offset. May read from
     /// disk.
-    #[doc(hidden)]
     pub fn epoch_end(&self, leader_epoch: u64) -> Result<EpochEnd, BrokerError> {
         self.shared.reader.epoch_end(leader_epoch).map_err(|error| self.read_error(error))
     }
 
     /// The epoch of the record before `offset`.
-    #[doc(hidden)]
     pub fn epoch_before(&self, offset: u64) -> u64 {
         self.shared.reader.epoch_before(offset)
     }
@@ -401,7 +383,6 @@ impl PartitionHandle {
     }
 
     /// Waits until a read from `offset` with `visibility` makes progress on `source`.
-    #[doc(hidden)]
     pub async fn wait_visible(
         &self,
         offset: u64,
@@ -416,7 +397,6 @@ impl PartitionHandle {
 
     /// Waits briefly for a new leader to commit in its own term, so that its high watermark is
     /// current. The wait is bounded because a leader without a majority never commits.
-    #[doc(hidden)]
     pub async fn wait_until_established(&self) {
         let mut view = self.shared.view.subscribe();
         let established = view.wait_for(|now| now.is_established_leader || !now.is_leader);
@@ -493,7 +473,6 @@ impl PartitionHandle {
 
     /// Like [`Self::read`], for a reader with `visibility`. Only the leader reads remote offsets.
     /// If that fails with `NotCached`, await [`Self::download`] and read again.
-    #[doc(hidden)]
     pub fn read_visible(
         &self,
         from: u64,
@@ -543,7 +522,6 @@ impl PartitionHandle {
 
     /// Reads part of a compacted segment file for another replica. Returns `None` if the file has
     /// been replaced.
-    #[doc(hidden)]
     pub fn read_compacted(
         &self,
         file: u64,
@@ -571,19 +549,16 @@ impl PartitionHandle {
     }
 
     /// Returns the topic's traffic counters, calling `find` on first use.
-    #[doc(hidden)]
     pub fn traffic(&self, find: impl FnOnce() -> Arc<TopicTraffic>) -> &TopicTraffic {
         self.shared.traffic.get_or_init(find)
     }
 
     /// The number of records that this replica has sent to readers since the last sample.
-    #[doc(hidden)]
     pub fn records_sent(&self) -> &std::sync::atomic::AtomicU64 {
         &self.shared.records_sent
     }
 
     /// The node's decompressor, which all replicas share.
-    #[doc(hidden)]
     pub fn decompressor(&self) -> &Arc<Decompressor> {
         &self.decompressor
     }
@@ -606,7 +581,6 @@ impl PartitionHandle {
     }
 
     /// Like [`Self::resolve`], for a reader with `visibility`.
-    #[doc(hidden)]
     pub async fn resolve_visible(
         &self,
         position: &v1::Position,
@@ -678,12 +652,6 @@ impl PartitionHandle {
     pub async fn confirmed_status(&self) -> Result<PartitionStatus, BrokerError> {
         self.read_index().await?;
         Ok(self.status())
-    }
-
-    /// The former name of [`Self::confirmed_status`].
-    #[deprecated(note = "renamed to `confirmed_status`")]
-    pub async fn proved_status(&self) -> Result<PartitionStatus, BrokerError> {
-        self.confirmed_status().await
     }
 
     /// Returns the replica's current status, without confirming leadership.

@@ -83,7 +83,6 @@ pub enum Step {
 }
 
 impl Members {
-    #[doc(hidden)]
     pub fn new(conf: &ConfState, nodes: &BTreeMap<u64, u64>) -> Self {
         let set = |ids: &[u64]| ids.iter().copied().collect();
         Self {

@@ -30,7 +30,6 @@ mod files;
 pub mod handle;
 mod logging;
 #[cfg(feature = "instructions")]
-#[doc(hidden)]
 pub mod measured;
 pub mod members;
 mod options;
@@ -61,10 +60,8 @@ pub(crate) use cleanup::compaction_policy::{
 pub use cleanup::deletion::{Demands, RetentionSegment, deletable_to};
 pub use cleanup::retention::RetentionInputs;
 pub(crate) use cleanup::transfer::TransferProgress;
-#[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use engine::{
-    Engine, EngineConfig, NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError,
-    SegmentTransfer,
+    Engine, EngineConfig, NewReplica, PartitionSettings, PeerSender, ReplicaError, SegmentTransfer,
 };
 #[cfg(any(test, feature = "test-util"))]
 pub use envelope::EntryKind;

@@ -36,12 +36,6 @@ pub struct SegmentTransfer {
     pub done: Box<dyn FnOnce(Result<StagedCompaction, String>) + Send>,
 }
 
-/// The former name of [`PeerSender`]. It is a re-export because traits cannot be aliased.
-pub use self::PeerSender as Outbox;
-/// The former name of [`SegmentTransfer`].
-#[deprecated(note = "renamed to `SegmentTransfer`")]
-pub type Pull = SegmentTransfer;
-
 /// The topic settings that apply to a partition. `None` means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionSettings {

@@ -93,7 +93,6 @@ impl ReplicaCopy {
 
 impl PartitionHandle {
     /// Describes this replica's log for a comparison with the object store.
-    #[doc(hidden)]
     pub fn copy_history(&self) -> CopyHistory {
         let members = self.members();
         let voters = members.nodes.iter().filter(|(replica, _)| members.voters.contains(replica));
@@ -112,13 +111,11 @@ impl PartitionHandle {
 
     /// Records the offset from which the uploader of `leader_epoch` has found records in the object
     /// store that this log lacks, if any.
-    #[doc(hidden)]
     pub fn report_store_conflict(&self, leader_epoch: u64, offset: Option<u64>) {
         *self.shared.store_conflict.lock() = offset.map(|offset| (leader_epoch, offset));
     }
 
     /// Returns what was last reported so, in this leader epoch.
-    #[doc(hidden)]
     pub fn store_conflict(&self) -> Option<u64> {
         let (leader_epoch, offset) = (*self.shared.store_conflict.lock())?;
         (leader_epoch == self.leader_epoch()).then_some(offset)

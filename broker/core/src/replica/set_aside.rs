@@ -81,7 +81,7 @@ impl Engine {
     ) -> Result<RetiredCopy, StorageError> {
         let dir = self.inner.config.dir.join(directory);
         let log = self.open_damaged_log(&dir)?;
-        let files = self.files_in(&dir).of_log(log.identity(), false);
+        let files = self.files_in(&dir).of_log(log.identity());
         let state = unless_corrupt(files.load_state())?;
         let mut state = state.unwrap_or(ReplicaState { group_id, ..ReplicaState::default() });
         if dir == self.group_dir(group_id) {

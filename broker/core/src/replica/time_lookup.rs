@@ -17,7 +17,6 @@ const QUEUE: &str = "";
 impl PartitionHandle {
     /// Returns the offset and timestamp of the first record at or after `timestamp_ms`, if any.
     /// Confirms leadership first.
-    #[doc(hidden)]
     pub async fn record_at(
         &self,
         timestamp_ms: i64,
@@ -27,7 +26,6 @@ impl PartitionHandle {
     }
 
     /// Returns the offset and timestamp of the record with the largest timestamp.
-    #[doc(hidden)]
     pub async fn newest_record(
         &self,
         visibility: Visibility,

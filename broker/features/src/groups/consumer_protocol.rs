@@ -74,8 +74,6 @@ pub enum MemberError {
     NoSubscription,
     #[error("the member subscribes to a topic that the caller may not describe")]
     HiddenTopic,
-    #[error("subscriptions by pattern are available after 'broker-cli cluster finalize'")]
-    PatternNeedsUpgrade,
     #[error("the subscription is not a valid regular expression: {0}")]
     InvalidPattern(String),
     #[error(transparent)]

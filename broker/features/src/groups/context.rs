@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use highwater_wire::feature_level;
-
 use super::engine::Topic;
 use crate::cluster::{GroupConfig, SharedView};
 
@@ -15,9 +13,6 @@ pub(super) trait Catalog {
 
     /// Returns a number that changes whenever topics or permissions do.
     fn metadata_index(&self) -> u64;
-
-    /// Whether every node can load classic members and patterns.
-    fn stores_kafka_members(&self) -> bool;
 
     fn config_of(&self, _group: &str) -> GroupConfig {
         GroupConfig::default()
@@ -37,10 +32,6 @@ impl Catalog for SharedView {
 
     fn metadata_index(&self) -> u64 {
         self.metadata_index
-    }
-
-    fn stores_kafka_members(&self) -> bool {
-        self.feature_level >= feature_level::KAFKA_MEMBERS
     }
 
     fn config_of(&self, group: &str) -> GroupConfig {

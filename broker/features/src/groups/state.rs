@@ -303,7 +303,7 @@ impl GroupState {
 
     /// Rebalances, and turns the effects into records, messages and responses.
     pub(super) fn apply_effects(&mut self, context: Context<'_>, output: &mut PendingOutput) {
-        let Context { name, now, catalog } = context;
+        let Context { name, now, .. } = context;
         self.sync_classic_members(context);
         self.update_holds();
         self.group.balance();
@@ -318,9 +318,7 @@ impl GroupState {
             self.activity.retain(|topic_partition, _| owners.contains_key(topic_partition));
             self.store(name, now, output);
         }
-        if catalog.stores_kafka_members()
-            && let Some(value) = self.classic.take_changed_value()
-        {
+        if let Some(value) = self.classic.take_changed_value() {
             output.records.extend(self.classic_chunks.replace(name, &value));
         }
         for id in effects.notify.iter().filter(|id| self.connections.contains_key(*id)) {

@@ -359,9 +359,6 @@ impl Controller {
     /// new recovery point, which would otherwise hide a topic that is not copied.
     async fn save_survey(&self) -> Result<bool, Interruption> {
         let (local, Some(survey)) = (self.target.local(), &self.survey) else { return Ok(false) };
-        if !local.can_record {
-            return Ok(survey.findings.iter().all(|it| Kind::of(it) != Kind::TopicNotCopied));
-        }
         let survey = bounded(survey);
         if is_worth_saving(&local, &survey) {
             self.target.change(MetadataChange::SaveSurvey(survey)).await?;

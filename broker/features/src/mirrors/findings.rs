@@ -52,7 +52,6 @@ pub enum Kind {
     SchemaNotCopied,
     PositionNotCopied,
     DeadLetters,
-    RetentionDeletes,
     FailedOver,
     RetentionSuspended,
     PendingSchedules,
@@ -71,7 +70,7 @@ pub enum Kind {
 }
 
 /// Each kind with its name, its severity, and whether it prevents a promotion.
-const KINDS: [(Kind, &str, &str, bool); 27] = [
+const KINDS: [(Kind, &str, &str, bool); 26] = [
     (Kind::TopicFailed, "topic_failed", UNKNOWN, true),
     (Kind::TopicNotCopied, "topic_not_copied", MISSING, true),
     (Kind::TopicRecreated, "topic_recreated", MISSING, false),
@@ -83,7 +82,6 @@ const KINDS: [(Kind, &str, &str, bool); 27] = [
     (Kind::SchemaNotCopied, "schema_not_copied", MISSING, true),
     (Kind::PositionNotCopied, "position_not_copied", MISSING, true),
     (Kind::DeadLetters, "dead_letters", MISSING, true),
-    (Kind::RetentionDeletes, "retention_deletes", MISSING, true),
     (Kind::FailedOver, "failed_over", UNKNOWN, false),
     (Kind::RetentionSuspended, "retention_suspended", NOTE, false),
     (Kind::PendingSchedules, "pending_schedules", MISSING, true),

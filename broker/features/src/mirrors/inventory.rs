@@ -103,7 +103,7 @@ impl LetterPlan<'_> {
             {
                 let letter_topic =
                     topic.letter_topics.get(queue).and_then(|it| self.topics.get(it));
-                let Some(letter_topic) = letter_topic.filter(|_| self.local.can_record) else {
+                let Some(letter_topic) = letter_topic else {
                     continue;
                 };
                 let groups: Vec<_> = letter_topic.partitions().map(|(_, group)| group).collect();
@@ -161,9 +161,6 @@ impl LetterPlan<'_> {
         if topic.and_then(|it| it.letter_topics.get(&letters.group)) != Some(&letters.letter_topic)
         {
             return Err(blocked(format!("set its dead-letter topic here to '{name}'")));
-        }
-        if !self.local.can_record {
-            return Err(blocked("finalize this cluster's upgrade".to_owned()));
         }
         // A closed offset beyond the copy would hide a letter that is written here later.
         let mut closed: OffsetSet =

@@ -256,7 +256,7 @@ fn needs_another_round(kind: Kind) -> bool {
 fn verdict(mut findings: Vec<MirrorFinding>, is_relevant: fn(Kind) -> bool) -> Option<Verdict> {
     findings.retain(|finding| finding.is_blocking && is_relevant(Kind::of(finding)));
     let is_permanent = |finding: &&MirrorFinding| {
-        matches!(Kind::of(finding), Kind::TopicFailed | Kind::StartMissing | Kind::RetentionDeletes)
+        matches!(Kind::of(finding), Kind::TopicFailed | Kind::StartMissing)
     };
     match findings.iter().find(is_permanent) {
         Some(finding) => Some(Verdict::Refuse(refusal(finding))),

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use highwater_wire::feature_level;
 use highwater_wire::internal::mirror_partition_call::Change;
 use highwater_wire::internal::{
     MirrorPartitionCall, MirrorPartitionReport, MirrorSurvey, MirroredLetters, MirroredOffsets,
@@ -48,8 +47,6 @@ pub struct TargetError {
 pub struct LocalMirror {
     pub mirror: Arc<MirrorView>,
     pub topics: BTreeMap<String, LocalTopic>,
-    /// Whether the feature level allows storing surveys, switches and dead letters.
-    pub can_record: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -91,8 +88,7 @@ impl LocalMirror {
             };
             Some((mirrored.name.clone(), topic))
         });
-        let can_record = view.feature_level >= feature_level::MIRROR_RECORDS;
-        Self { mirror: Arc::clone(mirror), topics: topics.collect(), can_record }
+        Self { mirror: Arc::clone(mirror), topics: topics.collect() }
     }
 
     pub fn topics_in(&self, state: MirrorState) -> Vec<&LocalTopic> {

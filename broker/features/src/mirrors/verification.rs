@@ -149,9 +149,6 @@ impl<'a> Check<'a> {
             recovery_point_ms: self.evidence.recovery_point_ms(),
             ..MirrorStop::default()
         };
-        if !self.evidence.local.can_record {
-            return stop;
-        }
         let mut findings = self.findings();
         findings
             .retain(|finding| is_recorded(Kind::of(finding)) && !self.is_about_switched(finding));
@@ -480,7 +477,6 @@ fn is_recorded(kind: Kind) -> bool {
 pub(super) fn refusal(finding: &MirrorFinding) -> String {
     let remedy = match Kind::of(finding) {
         Kind::TopicFailed | Kind::StartMissing => "; delete the copy to repeat it, or fail it over",
-        Kind::RetentionDeletes => "; finalize the upgrade, or raise the limit at the source",
         _ => "",
     };
     format!("{}{remedy}", finding.text)

@@ -8,7 +8,6 @@ use highwater_wire::dead_letter::{
     ATTEMPTS, BY_QUEUE, GROUP, LOST, OFFSET, OMITTED, PARTITION, PREFIX, REASON, TIMESTAMP, TOPIC,
     WRITER,
 };
-use highwater_wire::feature_level;
 use highwater_wire::queue::default_dead_letter_topic;
 use highwater_wire::v1;
 
@@ -79,7 +78,6 @@ impl Origin<'_> {
         route: &Route<u64>,
         letters: &[(Letter, Option<RecordView>)],
         copies_records: bool,
-        feature_level: u32,
         now_ms: i64,
     ) -> Result<Bytes, BatchError> {
         let mut builder = route.batch_builder(Compression::None);
@@ -105,9 +103,7 @@ impl Origin<'_> {
             if !copies_records {
                 added.push((OMITTED, "true".to_owned()));
             }
-            if feature_level >= feature_level::FAILURE_TIME
-                && push_with_failure_time(&mut builder, original, &added, now_ms).is_ok()
-            {
+            if push_with_failure_time(&mut builder, original, &added, now_ms).is_ok() {
                 continue;
             }
             // A record at the limits of the batch format has no room for more headers.
@@ -358,8 +354,7 @@ async fn send(
     }
     let origin = Origin { queue, topic: &leader.topic, partition: leader.partition };
     let copies = copies_records(&node.shared_view(), queue);
-    let batch =
-        origin.batch(route, &with_originals, copies, node.feature_level(), clock.wall_ms())?;
+    let batch = origin.batch(route, &with_originals, copies, clock.wall_ms())?;
     let sender = RelaySender::new(node.clone(), calls.clone(), metrics.clone());
     Ok(RelayResult::Sent(sender.send(target, batch).await))
 }

@@ -150,11 +150,7 @@ struct Context {
     is_handed_off: bool,
     /// Whether the node is shutting down.
     is_stopping: bool,
-    /// Whether the cluster has reached `feature_level::STORED_LOCKS`.
-    stores_locks: bool,
-    /// Whether it has reached `feature_level::OUTAGES`.
-    stores_outages: bool,
-    /// Whether it has reached `feature_level::SAFE_QUEUES`.
+    /// Whether the cluster has reached `feature_level::SAFE_QUEUES`.
     reports_losses: bool,
     /// How much of the shared limit on unfinished messages the other queues use.
     unacked_elsewhere: u64,
@@ -166,10 +162,7 @@ struct Context {
 
 impl Context {
     fn configure(&mut self, definitions: &Definitions) {
-        let level = definitions.feature_level;
-        self.reports_losses = level >= feature_level::SAFE_QUEUES;
-        self.stores_locks = level >= feature_level::STORED_LOCKS;
-        self.stores_outages = level >= feature_level::OUTAGES;
+        self.reports_losses = definitions.feature_level >= feature_level::SAFE_QUEUES;
     }
 
     fn has_lease(&self) -> bool {
@@ -287,12 +280,10 @@ impl Machine {
         let used = others.map(|(_, queue)| queue.unacked_or_reserved());
         let keyed = self.queues.values().filter(|queue| queue.order() == QueueOrder::Key).count();
         let reason_bytes = self.queues.values().map(Queue::reason_bytes).sum();
-        // A leader of an earlier version would reject the receipts beyond `unacked_max`.
-        let look_ahead = if self.context.stores_locks { LOOK_AHEAD_MAX } else { 0 };
         let context = Context {
             is_handed_off: self.hand_off.forbids_locks(),
             unacked_elsewhere: used.fold(0, u64::saturating_add),
-            look_ahead: look_ahead / keyed.max(1) as u64,
+            look_ahead: LOOK_AHEAD_MAX / keyed.max(1) as u64,
             reason_room: REASONS_BYTES_MAX.saturating_sub(reason_bytes),
             ..self.context
         };

@@ -13,8 +13,6 @@ pub(crate) use sender::RelaySender;
 #[cfg(test)]
 pub(crate) use sender::expected_sequence;
 
-use highwater_wire::feature_level;
-
 use crate::cluster::{Node, QueueId};
 use crate::error::BrokerError;
 use crate::replica::{RELAY_PRODUCER_IDS, RelayOwner};
@@ -29,8 +27,5 @@ pub(crate) async fn allocate_queue_producer_id(
     node: &Node,
     queue: QueueId,
 ) -> Result<i64, BrokerError> {
-    if node.feature_level() < feature_level::QUEUE_RELAYS {
-        return allocate_producer_id(node).await;
-    }
     Ok(RelayOwner::of_queue(queue).producer_id(node.allocate_producer_id().await?))
 }

@@ -1,6 +1,5 @@
 //! Validates the declaration of a recurring schedule, and sends it to its coordinator.
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::DeclareSchedule;
 use highwater_wire::internal::call_schedule_coordinator_request::Request;
 use highwater_wire::schedule::{HORIZON_MS, series_of};
@@ -10,7 +9,7 @@ use prost::Message;
 use super::validation::{TopicRules, check_id, check_partition, invalid};
 use super::{Deadline, ScheduleError, Schedules, occurrence, timetable};
 use crate::cluster::TopicView;
-use crate::error::{BrokerError, check_feature_level};
+use crate::error::BrokerError;
 
 /// Lower than for other schedules, because each occurrence stores the record again.
 const RECORD_BYTES_MAX: u64 = 256 << 10;
@@ -100,12 +99,6 @@ fn check_record(record: &v1::Record) -> Result<(), BrokerError> {
 }
 
 impl Schedules {
-    /// Fails unless every node supports recurring schedules.
-    pub fn check_recurring_usable(&self) -> Result<(), BrokerError> {
-        let level = self.context.node.shared_member_view()?.feature_level;
-        check_feature_level("a recurring schedule", feature_level::RECURRING, level)
-    }
-
     /// Stores a recurring schedule, unless the same one exists.
     pub async fn declare(
         &self,

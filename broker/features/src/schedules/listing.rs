@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use highwater_wire::feature_level;
 use highwater_wire::internal::call_schedule_coordinator_request::Request;
 use highwater_wire::internal::{ListSchedules, ScheduleTimer};
 use highwater_wire::schedule::PAGE_MAX;
@@ -11,7 +10,7 @@ use highwater_wire::v1::{self, ScheduleState};
 
 use super::validation::invalid;
 use super::{Deadline, ScheduleError, Schedules};
-use crate::error::{BrokerError, check_feature_level};
+use crate::error::BrokerError;
 
 /// The size of a page if the request sets none.
 const PAGE_DEFAULT: u32 = 100;
@@ -69,13 +68,7 @@ impl Schedules {
     ) -> Result<v1::ListSchedulesResponse, ScheduleError> {
         let (mut request, user) = (filter.unwrap_or_default(), user.unwrap_or_default());
         let start = check(&mut request)?;
-        let level = self.context.node.shared_member_view()?.feature_level;
-        if only_recurring && level < feature_level::RECURRING {
-            return Ok(v1::ListSchedulesResponse::default());
-        }
-        if !user.is_empty() {
-            check_feature_level("filtering schedules by user", feature_level::USER_FILTER, level)?;
-        }
+        self.check_ready()?;
         let (partitions, limit) = (self.partitions().await?, request.limit as usize);
         let (mut page, mut next) = (Vec::new(), Some(start).filter(|it| it.partition < partitions));
         let include_records = request.include_records;

@@ -43,7 +43,7 @@ use crate::cluster::peer::PeerCalls;
 use crate::cluster::{Node, TopicView};
 use crate::coordinator::{Coordinators, InternalTopic, Now};
 use crate::env::{self, Clock, Tasks};
-use crate::error::{BrokerError, check_feature_level};
+use crate::error::BrokerError;
 use crate::metrics::Metrics;
 use crate::relay::RelaySender;
 
@@ -122,10 +122,9 @@ impl Schedules {
         &self.context.sender
     }
 
-    /// Fails unless every node supports schedules.
-    pub fn check_usable(&self) -> Result<(), BrokerError> {
-        let level = self.context.node.shared_member_view()?.feature_level;
-        check_feature_level("scheduling", feature_level::SCHEDULES, level)
+    /// Fails until this node has caught up with the metadata.
+    pub fn check_ready(&self) -> Result<(), BrokerError> {
+        self.context.node.shared_member_view().map(drop)
     }
 
     /// Stores the schedules of a request that has passed [`check_request`].

@@ -4,7 +4,6 @@
 //! to verify that the state which the check depended on is unchanged.
 
 use highwater_schemas::metadata::Metadata;
-use highwater_wire::feature_level;
 use highwater_wire::internal::{CheckedRegistration, SchemaRecord};
 use highwater_wire::schema::{Guid, LATEST_VERSION};
 use highwater_wire::typed::excerpt;
@@ -13,12 +12,12 @@ use parking_lot::RwLock;
 
 use super::candidate::{Candidate, ImportSource};
 use super::compatibility::Comparison;
-use super::errors::{check_subject, not_permitted, unknown_subject};
+use super::errors::{check_subject, unknown_subject};
 use super::parser::ParsedSchemas;
 use super::registration::{existing_version, next_version};
 use super::registry::{LogIdentity, Registry, Version};
 use super::search::{Fingerprints, Purpose, Search};
-use crate::error::{BrokerError, SchemaErrorKind, feature_level_message};
+use crate::error::{BrokerError, SchemaErrorKind};
 
 /// The outcome of a registration's check.
 #[derive(Debug)]
@@ -82,7 +81,6 @@ impl LocalCopy {
         &self,
         request: &v1::SchemaServiceRegisterRequest,
         source: ImportSource,
-        feature_level: u32,
     ) -> Result<Prepared, BrokerError> {
         let (subject, definition) = (&request.subject, request.definition.as_ref());
         check_subject(subject)?;
@@ -120,15 +118,6 @@ impl LocalCopy {
             return Ok(Prepared::Existing(version));
         }
         number?;
-        if feature_level < feature_level::NEW_SYNTAX
-            && let Some(what) = candidate.schema.new_syntax()
-        {
-            return Err(not_permitted(feature_level_message(
-                what,
-                feature_level::NEW_SYNTAX,
-                feature_level,
-            )));
-        }
 
         let reasons = comparison.run(&candidate.schema, &self.registry, &self.parsed)?;
         if !reasons.is_empty() {

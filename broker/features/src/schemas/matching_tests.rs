@@ -121,16 +121,13 @@ fn search_that_exhausts_its_budget_continues_when_it_is_repeated() {
 }
 
 #[test]
-fn legacy_schema_is_imported_from_level_7_and_then_found_but_never_added() {
+fn legacy_schema_is_imported_and_then_found_but_never_added() {
     for (language, text) in [
         (SchemaType::Avro, r#"{"type":"fixed","name":"my-db.Key","size":1}"#),
         (SchemaType::Json, r#"{"$ref":"missing.json"}"#),
     ] {
         let (mut fixture, legacy) = (Fixture::new(), typed("a", language, text));
         assert_eq!(fixture.register(legacy.clone()), Err("INVALID_SCHEMA"));
-        fixture.feature_level = 6;
-        assert_eq!(import(&mut fixture, 5, &legacy), Err("SCHEMA_OPERATION_NOT_PERMITTED"));
-        fixture.feature_level = 7;
         assert_eq!(import(&mut fixture, 5, &legacy), Ok((5, 1)));
         assert_eq!(lookup(&fixture, &legacy), Ok((5, 1)));
         assert_eq!(fixture.register(legacy), Ok((5, 1)));

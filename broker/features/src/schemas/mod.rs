@@ -40,7 +40,6 @@ mod writes;
 
 use std::sync::Arc;
 
-use highwater_wire::feature_level;
 use highwater_wire::v1::CompatibilityLevel;
 use tokio::sync::Semaphore;
 
@@ -53,7 +52,7 @@ use crate::cluster::Node;
 use crate::cluster::peer::PeerCalls;
 use crate::coordinator::{Coordinators, InternalTopic};
 use crate::env::{Clock, Tasks};
-use crate::error::{BrokerError, check_feature_level};
+use crate::error::BrokerError;
 use crate::metrics::Metrics;
 
 /// The internal topic that stores the registry.
@@ -120,10 +119,9 @@ impl Schemas {
         schemas
     }
 
-    /// Fails unless every node supports the registry.
-    pub fn check_usable(&self) -> Result<(), BrokerError> {
-        let level = self.node.shared_member_view()?.feature_level;
-        check_feature_level("the schema registry", feature_level::SCHEMAS, level)
+    /// Fails until this node has caught up with the metadata.
+    pub fn check_ready(&self) -> Result<(), BrokerError> {
+        self.node.shared_member_view().map(drop)
     }
 
     /// Runs work that parses schemas, off the runtime's threads.

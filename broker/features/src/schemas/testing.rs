@@ -9,7 +9,6 @@ use serde_json::json;
 use super::ImportSource;
 use super::local::{LocalCopy, Prepared};
 use super::machine::Machine;
-use crate::cluster::FEATURE_LEVEL;
 
 const FIELDS: u8 = 3;
 
@@ -78,16 +77,11 @@ pub(super) fn register_request(subject: &str, shape: Shape) -> v1::SchemaService
 pub(super) struct Fixture {
     pub(super) local: LocalCopy,
     pub(super) log: Vec<SchemaRecord>,
-    pub(super) feature_level: u32,
 }
 
 impl Fixture {
     pub(super) fn new() -> Self {
-        Self {
-            local: LocalCopy::new(Level::Backward),
-            log: Vec::new(),
-            feature_level: FEATURE_LEVEL,
-        }
+        Self { local: LocalCopy::new(Level::Backward), log: Vec::new() }
     }
 
     /// Queues all requests before it decides any. Returns their results and the number of commits.
@@ -115,7 +109,7 @@ impl Fixture {
 
     /// Returns the write for a schema that the subject does not have yet.
     pub(super) fn prepare(&self, request: &v1::SchemaServiceRegisterRequest) -> Request {
-        match self.local.prepare(request, ImportSource::Highwater, self.feature_level).unwrap() {
+        match self.local.prepare(request, ImportSource::Highwater).unwrap() {
             Prepared::New(registration) => Request::Register(registration),
             Prepared::Existing(version) => panic!("the subject has {version:?}"),
         }
@@ -128,7 +122,7 @@ impl Fixture {
     ) -> Result<(i32, i32), &'static str> {
         let version = match self
             .local
-            .prepare(&request, ImportSource::Highwater, self.feature_level)
+            .prepare(&request, ImportSource::Highwater)
             .map_err(|error| error.reason())?
         {
             Prepared::Existing(version) => version,

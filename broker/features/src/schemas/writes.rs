@@ -46,10 +46,9 @@ impl Schemas {
         source: ImportSource,
         deadline: Deadline,
     ) -> Result<Option<v1::SchemaServiceRegisterResponse>, BrokerError> {
-        let feature_level = self.node.shared_view().feature_level;
         let prepared = self.read(|| {
             let request = Arc::clone(request);
-            self.parse(move |local| local.prepare(&request, source, feature_level))
+            self.parse(move |local| local.prepare(&request, source))
         });
         let registration = match prepared.await? {
             Prepared::New(registration) => registration,

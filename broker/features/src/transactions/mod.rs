@@ -20,7 +20,6 @@ mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::call_transaction_coordinator_request::Request as PeerRequest;
 use highwater_wire::internal::call_transaction_coordinator_response::Response as PeerResponse;
 use highwater_wire::transaction::NAME_BYTES_MAX;
@@ -39,7 +38,7 @@ use crate::cluster::peer::PeerCalls;
 use crate::cluster::{GroupId, Node, NodeId};
 use crate::coordinator::{Coordinators, InternalTopic};
 use crate::env::{Clock, Tasks};
-use crate::error::{BrokerError, check_feature_level};
+use crate::error::BrokerError;
 use crate::groups::{AbortRequest, Groups};
 use crate::metrics::Metrics;
 use crate::replica::{Outcome, PartitionHandle, ProducerEpoch, Verification};
@@ -100,14 +99,13 @@ impl Transactions {
         transactions
     }
 
-    /// Fails unless `name` is valid and every node understands transactions.
+    /// Fails unless `name` is valid and this node has caught up with the metadata.
     pub fn check_usable(&self, name: &str) -> Result<(), BrokerError> {
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(char::is_control) {
             let why = format!("must have 1 to {NAME_BYTES_MAX} bytes, and no control characters");
             return Err(BrokerError::InvalidArgument { field: "transaction name".into(), why });
         }
-        let level = self.deps.node.shared_member_view()?.feature_level;
-        check_feature_level("a transaction", feature_level::TRANSACTIONS, level)
+        self.deps.node.shared_member_view().map(drop)
     }
 
     /// Returns the node that coordinates `name`.

@@ -114,7 +114,7 @@ impl ProtobufSchema {
         if keeps_numbering { Ok(self) } else { self.submitted(false) }
     }
 
-    /// Names what a node below feature level 7 could not parse in the text or its imports.
+    /// Names the syntax in the text or its imports that not every parser accepts.
     pub(crate) fn new_syntax(&self) -> Option<&'static str> {
         self.linked.as_ref().map_or(Some(parse::LEGACY_FILES), |it| it.new_syntax)
     }

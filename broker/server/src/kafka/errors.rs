@@ -309,9 +309,7 @@ pub(super) fn code_for_member(error: &MemberError) -> i16 {
         MemberError::StaleEpoch => STALE_MEMBER_EPOCH,
         MemberError::NoSubscription => INVALID_REQUEST,
         MemberError::HiddenTopic => TOPIC_AUTHORIZATION_FAILED,
-        MemberError::InvalidPattern(_) | MemberError::PatternNeedsUpgrade => {
-            INVALID_REGULAR_EXPRESSION
-        }
+        MemberError::InvalidPattern(_) => INVALID_REGULAR_EXPRESSION,
         MemberError::Rejected(JoinRejection::Incompatible(_)) => GROUP_ID_NOT_FOUND,
         MemberError::Rejected(JoinRejection::Full(_)) => GROUP_MAX_SIZE_REACHED,
         MemberError::Broker(error) => code_for_group(error),

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::ForwardedRequest;
 use highwater_wire::internal::forwarded_request::Call;
 use prost::Message;
@@ -23,8 +22,6 @@ const ELECTION_WAIT_MAX: Duration = Duration::from_secs(5);
 pub(super) struct Forwarding<'a> {
     node: &'a Node,
     mode: RetryMode,
-    /// The feature level from which a node serves the forwarded request.
-    level: u32,
     timeout: Duration,
 }
 
@@ -32,12 +29,7 @@ impl<'a> Forwarding<'a> {
     /// Forwards a request that is harmless to repeat, for a caller with this timeout.
     pub(super) fn repeatable(node: &'a Node, timeout: Option<Duration>) -> Self {
         let timeout = timeout.map_or(ELECTION_WAIT_MAX, |it| it.min(ELECTION_WAIT_MAX));
-        Self {
-            node,
-            mode: RetryMode::Read("the leader"),
-            level: feature_level::GROUP_CALLS,
-            timeout,
-        }
+        Self { node, mode: RetryMode::Read("the leader"), timeout }
     }
 
     /// Forwards a request whose repetition would have another result.
@@ -58,7 +50,7 @@ impl<'a> Forwarding<'a> {
         Local: Future<Output = Result<T, E>>,
     {
         let forward = |address| forward_call(calls, address, call.clone());
-        Self { level: feature_level::FORWARDING_SERVICE, ..self }.run(local, forward).await
+        self.run(local, forward).await
     }
 
     /// Runs `local`. If that redirects to another node, calls `forward` with the node's address.
@@ -72,7 +64,7 @@ impl<'a> Forwarding<'a> {
         Local: Future<Output = Result<T, E>>,
         Forwarded: Future<Output = Result<T, PeerError>>,
     {
-        let Self { node, mode, level, timeout } = self;
+        let Self { node, mode, timeout } = self;
         let mut retries = node.retries(mode, Some(node.deadline(Some(timeout))));
         loop {
             let (leader, redirect) = match local().await.map_err(Into::<CallError>::into) {
@@ -85,7 +77,6 @@ impl<'a> Forwarding<'a> {
             };
             let failure = match leader.filter(|leader| *leader != node.id()) {
                 None => BrokerError::NotCoordinator { leader: None }.into(),
-                Some(leader) if node.feature_level_of(leader) < level => return Err(redirect),
                 Some(leader) => {
                     match forward(node.internal_address_of(leader)?).await.map_err(from_leader) {
                         Err(error) if is_undecided(&error) => error,

@@ -39,7 +39,7 @@ async fn nodes_that_all_have_new_addresses_find_one_another_by_their_seeds() {
         assert_eq!(nodes.cluster_id(0), cluster);
         until("every node knowing the new addresses", || async {
             (0..3).all(|index| {
-                let view = nodes.broker(index).node().view();
+                let view = nodes.broker(index).node().shared_view();
                 view.nodes.values().map(|node| &node.internal_address).eq(&addresses)
             })
         })
@@ -112,7 +112,7 @@ async fn restarted_node_serves_no_stale_metadata() {
     let delete = v1::TopicServiceDeleteRequest { name: "again".into() };
     nodes.clients(0).topics().delete(delete).await.unwrap();
     nodes.clients(0).create_topic("again", 1).await;
-    let id = nodes.broker(0).node().view().topics["again"].id.clone();
+    let id = nodes.broker(0).node().shared_view().topics.get("again").unwrap().id.clone();
     nodes.stop_all().await;
     // Restarted without its peers, the node cannot know which metadata changes it missed.
     nodes.run(2).await;
@@ -224,6 +224,6 @@ async fn copy_of_a_running_cluster_stays_out_of_it() {
     }
     original.clients(0).publish("orders", 0, &["later"]).await;
     assert_eq!(values(&original.fetch_all(0, "orders").await), ["both", "original", "later"]);
-    let view = original.broker(0).node().view();
+    let view = original.broker(0).node().shared_view();
     assert!(view.nodes.values().map(|node| &node.internal_address).eq(&original.seeds()));
 }

@@ -215,24 +215,3 @@ fn in_cluster<T>(message: T) -> Request<T> {
     request.metadata_mut().insert("highwater-scope", "cluster".parse().unwrap());
     request
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn commit_is_redirected_to_an_older_coordinator() {
-    let mut nodes = Nodes::prepare(stable_leaders);
-    (0..3).for_each(|index| nodes.set_level(index, 7));
-    nodes.run_all().await;
-    nodes.clients(0).create_topic("orders", 1).await;
-    assert!(committed(&nodes.clients(0), "billing").await.is_empty());
-    until("one commit and two redirects", || async {
-        let (mut accepted, mut redirects) = (Vec::new(), Vec::new());
-        for index in 0..3 {
-            let request = v1::CommitOffsetsRequest { group: "billing".into(), offsets: Vec::new() };
-            match nodes.clients(index).groups().commit_offsets(request).await {
-                Ok(_) => accepted.push(Some(nodes.broker(index).client_addr().to_string())),
-                Err(status) => redirects.push(error_metadata(&status, "leader_address")),
-            }
-        }
-        accepted.len() == 1 && redirects.iter().all(|address| *address == accepted[0])
-    })
-    .await;
-}

@@ -155,7 +155,7 @@ async fn missing_or_corrupt_index_files_are_rebuilt() {
     }
     drop(stream);
     let before = lookups(&clients, RECORDS).await;
-    let group = broker.node().view().topics[TOPIC].partitions[0].group;
+    let group = broker.node().shared_view().topics.get(TOPIC).unwrap().partitions[0].group;
     let dir = data_dir.path().join("groups").join(group.to_string());
     let indexes: Vec<PathBuf> =
         segments(&dir).iter().map(|path| path.with_extension("index")).collect();

@@ -14,8 +14,6 @@ use crate::harness::*;
 
 const PARTITIONS: u32 = 4;
 const HOUR_MS: u64 = 3_600_000;
-/// The feature level of the last release without balancing.
-const LEVEL_WITHOUT_BALANCING: u32 = 7;
 
 fn disk_with_use(percent: u64) -> DiskSpace {
     DiskSpace { free_bytes: (100 - percent) << 30, total_bytes: 100 << 30 }
@@ -90,8 +88,8 @@ async fn assert_all_events(nodes: &Nodes) {
 
 /// Returns the sorted nodes of each partition, without those that a move is adding.
 fn placement(nodes: &Nodes, topic: &str) -> Vec<Vec<u64>> {
-    let view = nodes.broker(0).node().view();
-    let holders = view.topics[topic].partitions.iter().map(|partition| {
+    let view = nodes.broker(0).node().shared_view();
+    let holders = view.topics.get(topic).unwrap().partitions.iter().map(|partition| {
         let mut holders: Vec<u64> = partition.replica_nodes().collect();
         holders.sort_unstable();
         holders
@@ -197,8 +195,10 @@ async fn dead_node_is_replaced_and_gets_replicas_when_it_returns() {
     nodes.stop(3).await;
     wait_for_counts(&nodes, &[4, 4, 4, 0]).await;
     assert_all_events(&nodes).await;
-    until("the end of its membership", || async { nodes.broker(0).node().view().nodes.len() == 3 })
-        .await;
+    until("the end of its membership", || async {
+        nodes.broker(0).node().shared_view().nodes.len() == 3
+    })
+    .await;
     nodes.run_until_ready(3).await;
     wait_for_counts(&nodes, &[3, 3, 3, 3]).await;
     settle(&nodes).await;
@@ -315,7 +315,7 @@ async fn votes_spread_over_racks_and_pass_on_from_a_dead_node() {
 async fn drained_node_leads_nothing_until_its_maintenance_ends() {
     let mut nodes = start_without_racks(3).await;
     let led_by_third = |nodes: &Nodes| {
-        let view = nodes.broker(0).node().view();
+        let view = nodes.broker(0).node().shared_view();
         let leads = |group: &u64| view.leaders.get(group).is_some_and(|(node, _)| *node == 3);
         nodes.groups("orders").into_iter().filter(leads).count()
     };
@@ -399,25 +399,6 @@ async fn move_is_redirected_when_its_destination_dies() {
     report_with(&nodes, "the redirection", |it| targets(it) == [5, 5]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn upgraded_cluster_moves_nothing_until_balancing_is_turned_on() {
-    let mut nodes = prepare(|_| {});
-    (0..3).for_each(|index| nodes.set_level(index, LEVEL_WITHOUT_BALANCING));
-    nodes.run_all().await;
-    create_orders(&nodes).await;
-    let early = try_set_balance(&nodes, true).await;
-    assert!(early.as_ref().is_err_and(|it| it.message().contains("feature level 8")), "{early:?}");
-    upgrade_founders(&mut nodes, FEATURE_LEVEL).await;
-
-    nodes.join_extra_node().await;
-    let is_due = |it: &GetBalanceResponse| moves_for(it, MoveReason::TopicSpread) != (0, 0);
-    let report = report_with(&nodes, "a plan", is_due).await;
-    assert!(!report.is_on && report.moves.is_empty(), "{report:?}");
-    assert!(report.obstacles.iter().any(|it| it.contains("cluster balance on")), "{report:?}");
-    set_balance(&nodes, true).await;
-    wait_for_counts(&nodes, &[3, 3, 3, 3]).await;
-}
-
 /// Restarts the first three nodes with a higher feature level, and waits until the cluster has it.
 async fn upgrade_founders(nodes: &mut Nodes, level: u32) {
     nodes.stop_all().await;
@@ -438,5 +419,5 @@ async fn replaced_node_does_not_hold_up_an_upgrade() {
     nodes.stop(3).await;
     wait_for_counts(&nodes, &[4, 4, 4, 0]).await;
     upgrade_founders(&mut nodes, FEATURE_LEVEL + 1).await;
-    assert!(nodes.broker(0).node().view().removed_nodes.is_empty(), "it may return");
+    assert!(nodes.broker(0).node().shared_view().removed_nodes.is_empty(), "it may return");
 }

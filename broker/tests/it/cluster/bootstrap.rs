@@ -27,7 +27,7 @@ fn assert_one_cluster(nodes: &Nodes) {
     for index in 0..3 {
         let node = nodes.broker(index).node();
         assert_eq!(node.id(), index as u64 + 1);
-        assert_eq!(node.view().nodes.keys().copied().collect::<Vec<_>>(), [1, 2, 3]);
+        assert_eq!(node.shared_view().nodes.keys().copied().collect::<Vec<_>>(), [1, 2, 3]);
     }
 }
 
@@ -224,7 +224,7 @@ async fn node_recognises_its_own_seed_under_any_host_name() {
             let broker = Broker::start(config.clone()).await.unwrap();
             soon("a cluster of one", broker.wait_ready()).await;
             assert_eq!(broker.node().id(), 1, "{seeds:?}");
-            assert_eq!(broker.node().view().nodes.len(), 1, "{seeds:?}");
+            assert_eq!(broker.node().shared_view().nodes.len(), 1, "{seeds:?}");
             soon("stopping", broker.stop()).await;
         }
     }

@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 
 use futures::future::join_all;
-use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_client::{Client, Producer, SendError, reason};
 use highwater_proto::v1;
 use highwater_proto::v1::conditional_producer_service_client::ConditionalProducerServiceClient;
@@ -12,7 +11,6 @@ use tonic::Status;
 
 use super::nodes::*;
 use crate::harness::*;
-use crate::web::send_request;
 
 const TOPIC: &str = "orders";
 
@@ -132,19 +130,9 @@ async fn settled<T>(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_node_serves_conditions_once_all_are_upgraded() {
-    let mut nodes = Nodes::prepare(stable_leaders);
-    nodes.set_level(2, 5);
-    nodes.run_all().await;
+async fn any_node_serves_conditions() {
+    let nodes = Nodes::start(stable_leaders).await;
     create_in_small_segments(&nodes, 3).await;
-    let mut early = ConditionalProducerServiceClient::new(nodes.clients(0).channel());
-    let produced = early.produce(request(v1::PublishConditions::default())).await;
-    for status in [produced.unwrap_err(), early.claim_fence(claim_request()).await.unwrap_err()] {
-        assert_eq!(reason(&status), "NOT_READY", "{status}");
-    }
-    nodes.stop(2).await;
-    nodes.set_level(2, FEATURE_LEVEL);
-    nodes.run_all().await;
 
     for (index, offset) in (0..3).zip(0..) {
         let service = ConditionalProducerServiceClient::new(nodes.clients(index).channel());
@@ -185,26 +173,5 @@ async fn any_node_serves_conditions_once_all_are_upgraded() {
         }
         assert_eq!(produce(request(valid.clone())).await.unwrap().acks[0].base_offset, offset);
         assert!(produce(request(valid)).await.unwrap().acks[0].duplicate);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn http_publish_with_an_idempotency_key_is_accepted_and_marked_below_level_6() {
-    let mut nodes = Nodes::prepare(|config| config.web.listen = Some("127.0.0.1:0".into()));
-    nodes.set_level(2, 5);
-    nodes.run_all().await;
-    create_in_small_segments(&nodes, 1).await;
-    let web = nodes.broker(0).web_addr().unwrap();
-    let head = "host: localhost\r\ncontent-type: application/json\r\nidempotency-key: a\r\n";
-    for (route, code) in [
-        ("events", 201),
-        ("batch", 201),
-        ("events?expected_offset=2", 503),
-        ("events?delay=1h", 503),
-    ] {
-        let path = format!("/v1/topics/{TOPIC}/{route}");
-        let response = send_request(web, "POST", &path, head, r#"[{"value": 1}]"#).await;
-        let is_marked = response.header("idempotency-key-ignored").is_some();
-        assert_eq!((response.code, is_marked), (code, code == 201), "{response:?}");
     }
 }

@@ -31,7 +31,7 @@ async fn removed_founder_joins_under_a_new_id() {
     nodes.stop(1).await;
     let first = nodes.broker(0).node().clone();
     until("remove-node", || async { first.remove_node(2).await.is_ok() }).await;
-    until("the removal", || async { !first.view().nodes.contains_key(&2) }).await;
+    until("the removal", || async { !first.shared_view().nodes.contains_key(&2) }).await;
     nodes.wipe(1);
     nodes.run(1).await;
     soon("readiness", nodes.broker(1).wait_ready()).await;

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_proto::v1;
 use tonic::Status;
 
@@ -53,7 +52,11 @@ async fn move_to(nodes: &Nodes, topic: &str, node_ids: &[u64]) {
         ..Default::default()
     };
     nodes.clients(0).cluster().reassign_partition(request).await.unwrap();
-    let is_moved = || nodes.broker(0).node().view().topics[topic].partitions[0].target.is_empty();
+    let is_moved = || {
+        nodes.broker(0).node().shared_view().topics.get(topic).unwrap().partitions[0]
+            .target
+            .is_empty()
+    };
     until("the move", || async { is_moved() }).await;
 }
 
@@ -184,7 +187,8 @@ async fn partition_recovered_without_the_metadata_fences_its_old_replicas() {
     recover(&nodes.clients(0), "orders", 3).await;
     // After this wait the metadata lists the old replicas as removed. Their nodes would normally
     // delete them, but must set them aside instead.
-    let partition = || nodes.broker(0).node().view().topics["orders"].partitions[0].clone();
+    let partition =
+        || nodes.broker(0).node().shared_view().topics.get("orders").unwrap().partitions[0].clone();
     until("the new replicas", || async { partition().target.is_empty() }).await;
 
     nodes.run(3).await;
@@ -212,7 +216,7 @@ async fn recovery_from_older_metadata_reuses_no_id() {
     .await;
     let unknown = nodes.join_extra_node().await;
     let producer_id = nodes.broker(0).node().allocate_producer_id().await.unwrap();
-    let lost = nodes.broker(0).node().view();
+    let lost = nodes.broker(0).node().shared_view();
     nodes.stop_all().await;
 
     nodes.run(2).await;
@@ -227,9 +231,9 @@ async fn recovery_from_older_metadata_reuses_no_id() {
         "the moved partition has a second, empty log"
     );
 
-    let view = nodes.broker(0).node().view();
-    let replica_id = |view: &highwater_broker::cluster::ClusterView, topic: &str| {
-        view.topics[topic].partitions[0].replicas[0].0
+    let view = nodes.broker(0).node().shared_view();
+    let replica_id = |view: &highwater_broker::cluster::SharedView, topic: &str| {
+        view.topics.get(topic).unwrap().partitions[0].replicas[0].0
     };
     assert!(news > salaries && view.metadata_index > lost.metadata_index);
     assert!(replica_id(&view, "news") > replica_id(&lost, "moved"));
@@ -242,27 +246,6 @@ async fn recovery_from_older_metadata_reuses_no_id() {
     nodes.run(unknown).await;
     let why = soon("the unknown node exiting", nodes.broker(unknown).wait_fatal()).await;
     assert!(why.contains("node 4 is not in the cluster"), "{why}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn metadata_of_an_older_release_is_recovered_once_the_running_nodes_are_upgraded() {
-    let mut nodes = Nodes::prepare(|_| {});
-    (0..3).for_each(|index| nodes.set_level(index, 5));
-    nodes.run_all().await;
-    nodes.stop_all().await;
-    nodes.run(0).await;
-    until("the recovery being rejected", || async {
-        let refused = try_recover(&nodes.clients(0), METADATA, 1).await.unwrap_err();
-        refused.message().contains("node 1 runs an older version")
-    })
-    .await;
-    nodes.stop(0).await;
-    (0..3).for_each(|index| nodes.set_level(index, FEATURE_LEVEL));
-    nodes.run(0).await;
-    recover(&nodes.clients(0), METADATA, 1).await;
-    assert!(nodes.broker(0).node().feature_level() >= 6);
-    nodes.run_all().await;
-    wait_healthy(&nodes.clients(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

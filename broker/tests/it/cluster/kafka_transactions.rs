@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_broker::{Broker, BrokerOptions};
 use highwater_proto::v1;
-use highwater_proto::v1::transaction_service_client::TransactionServiceClient;
 use highwater_storage::SimDisk;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{
@@ -263,34 +261,6 @@ async fn requests_without_a_coordinator_get_only_errors_that_clients_retry() {
     assert_eq!(client.committed(0).await, ["committed"]);
 }
 
-/// Asserts that a new node rejects transactional requests while the cluster has an older node.
-pub(super) async fn assert_transactions_are_rejected(
-    conn: &mut KafkaConnection,
-    clients: &Clients,
-) {
-    let mut producer = Producer::unknown(&KafkaClient::new(Vec::new()), "early", Protocol::Tv2);
-    for code in [
-        conn.try_call(5, &init_request("early", HOUR_MS)).await,
-        conn.try_call(3, &producer.add_request(&[0])).await,
-        conn.try_call(5, &producer.offset_request(1)).await,
-        conn.try_call(5, &producer.end_request(COMMIT)).await,
-    ] {
-        assert!(COORDINATOR_RETRIES.contains(&code), "{code}");
-    }
-    let batch = producer.next_batch(0, "too early");
-    for version in [10, 12] {
-        let code = conn.try_call(version, &batch).await;
-        assert!(PARTITION_RETRIES.contains(&code), "{code}");
-    }
-    let begin = v1::TransactionServiceBeginRequest { name: "early".into(), ..Default::default() };
-    let rejection =
-        TransactionServiceClient::new(clients.channel()).begin(begin).await.unwrap_err();
-    assert_eq!(reason(&rejection), "NOT_READY");
-    assert!(rejection.message().contains("feature level 6"), "{rejection}");
-    let get = v1::TopicServiceGetRequest { name: COORDINATOR.into() };
-    assert_eq!(clients.topics().get(get).await.unwrap_err().code(), tonic::Code::NotFound);
-}
-
 /// Asserts that both protocols work, and that the rejected batches were not written.
 pub(super) async fn assert_transactions_work(client: &KafkaClient) {
     for protocol in Protocol::BOTH {
@@ -302,18 +272,4 @@ pub(super) async fn assert_transactions_work(client: &KafkaClient) {
     }
     assert_eq!(client.committed(0).await, ["committed"; 2]);
     assert_eq!(client.ends(0).await, (8, 8));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn transactions_start_to_work_when_the_last_node_is_upgraded() {
-    let mut nodes = Nodes::prepare(configure);
-    nodes.set_level(2, 5);
-    let mut cluster = Cluster::run(nodes, 3).await;
-    cluster.nodes.transfer(TOPIC, 0, 0).await;
-    assert_transactions_are_rejected(&mut cluster.connect(0).await, &cluster.nodes.clients(0))
-        .await;
-    cluster.nodes.stop(2).await;
-    cluster.nodes.set_level(2, FEATURE_LEVEL);
-    cluster.nodes.run_all().await;
-    assert_transactions_work(&cluster.client).await;
 }

@@ -5,14 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::join_all;
-use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_broker::config::Config;
 use highwater_client::{Client, FetchOptions, NewTopic, Record, Start};
 use highwater_proto::batch::{
     BatchBuilder, BatchLimits, BatchView, Compression, LARGE_RECORD_BYTES_MAX,
 };
-use highwater_proto::feature_level;
-use highwater_proto::v1;
 
 use super::nodes::*;
 use super::repair::{corrupt, segments, was_repaired};
@@ -243,50 +240,18 @@ async fn compaction_keeps_the_last_event_on_every_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_rust_client_loses_only_the_partition_that_it_cannot_read() {
+async fn raised_limit_applies_to_a_running_producer() {
     let nodes = Nodes::start(all_protocols).await;
-    let (_, leader) = create(&nodes, large_topic()).await;
-    let clients = nodes.clients(leader);
-    clients.publish(TOPIC, 0, &["small"]).await;
-    clients.publish(TOPIC, 0, &[&text(1, EVENT_BYTES)]).await;
-    let version = "highwater-client/0.1.0".to_owned();
-    let init = v1::SubscribeInit {
-        client: Some(v1::ClientInfo { version, feature_level: 1, ..Default::default() }),
-        partitions: vec![v1::SubscribePartition { topic: TOPIC.into(), ..Default::default() }],
-        credit: Some(v1::Credit { bytes: u64::MAX, records: u64::MAX }),
-        format: v1::FetchFormat::Batches.into(),
-        ..Default::default()
-    };
-    let mut subscription = clients.subscribe(init).await;
-    subscription.assigned().await;
-    assert_eq!(subscription.batch().await.next_offset, 1);
-    let error = subscription.revoked().await.error.unwrap();
-    assert_eq!((&*error.reason, error.retriable), ("TOO_LARGE", false));
-    assert!(error.message.contains("upgrade"), "{}", error.message);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn limit_can_be_raised_only_after_the_last_node_is_upgraded() {
-    let mut nodes = Nodes::prepare(all_protocols);
-    nodes.set_level(2, feature_level::LARGE_BATCHES - 1);
-    nodes.run_all().await;
     let (group, leader) = create(&nodes, NewTopic::new(TOPIC).config(LIMIT, "1048588")).await;
     let client = connect(&nodes, 0).await;
     let (admin, producer) = (client.admin(), client.producer(TOPIC).build());
     let raise = |to: &str| admin.update_topic(TOPIC, [(LIMIT.to_owned(), to.to_owned())], []);
-    let error = raise("11MiB").await.unwrap_err().to_string();
-    assert!(error.contains(LIMIT) && error.contains("feature level"), "{error}");
     let value = text(1, EVENT_BYTES);
     assert_eq!(producer.send(value.clone()).await.unwrap_err().reason(), "TOO_LARGE");
     let compressed = encode(Compression::Zstd, &value);
     let produced = kafka(&nodes, leader).await.produce(TOPIC, -1, compressed).await;
     assert_eq!(produced.0, MESSAGE_TOO_LARGE);
 
-    nodes.stop(2).await;
-    nodes.set_level(2, FEATURE_LEVEL);
-    nodes.run_all().await;
-    let is_raised = |index| nodes.broker(index).node().feature_level() == FEATURE_LEVEL;
-    until("the new level", || async { (0..3).all(is_raised) }).await;
     let error = raise("20971521").await.unwrap_err().to_string();
     assert!(error.contains(LIMIT) && error.contains("20971520"), "{error}");
     assert_eq!(raise("11MiB").await.unwrap().config[LIMIT], "11534336");

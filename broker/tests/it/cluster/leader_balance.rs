@@ -22,7 +22,8 @@ async fn node_that_is_catching_up_on_one_topic_leads_no_other() {
     }
     nodes.run(2).await;
     let node = nodes.broker(2).node();
-    let leads = |group: &u64| node.view().leaders.get(group).is_some_and(|it| it.0 == node.id());
+    let leads =
+        |group: &u64| node.shared_view().leaders.get(group).is_some_and(|it| it.0 == node.id());
     until("the preferred leader", || async { idle.iter().any(leads) }).await;
     assert!(nodes.checks(2).contains("ok sync"), "{}", nodes.checks(2));
 }

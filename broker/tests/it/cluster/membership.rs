@@ -36,7 +36,7 @@ async fn add(nodes: &Nodes, index: usize, node_id: u64) -> Result<(), tonic::Sta
 /// Waits until a node's metadata lists `node_id` as removed.
 async fn wait_removed(nodes: &Nodes, index: usize, node_id: u64) {
     until("the node having left", || async {
-        let view = nodes.broker(index).node().view();
+        let view = nodes.broker(index).node().shared_view();
         view.removed_nodes.contains(&node_id) && !view.nodes.contains_key(&node_id)
     })
     .await;
@@ -55,8 +55,8 @@ async fn healthy(nodes: &Nodes, index: usize) {
 }
 
 fn replica_nodes(nodes: &Nodes, index: usize) -> Vec<Vec<u64>> {
-    let view = nodes.broker(index).node().view();
-    let partitions = view.topics["orders"].partitions.iter();
+    let view = nodes.broker(index).node().shared_view();
+    let partitions = view.topics.get("orders").unwrap().partitions.iter();
     partitions.map(|p| p.replica_nodes().collect()).collect()
 }
 
@@ -351,8 +351,8 @@ async fn rebalance_executes_its_plan_and_preferred_leaders_return() {
     assert_eq!(replica_nodes(&nodes, fourth), balanced_by(&executed));
     assert_eq!(rebalance(false).await.moves, []);
     until("every preferred leader leading", || async {
-        let view = nodes.broker(fourth).node().view();
-        let mut partitions = view.topics["orders"].partitions.iter();
+        let view = nodes.broker(fourth).node().shared_view();
+        let mut partitions = view.topics.get("orders").unwrap().partitions.iter();
         partitions.all(|partition| {
             let leader = view.leaders.get(&partition.group).map(|(node, _)| *node);
             leader == partition.replicas.first().map(|(_, node)| *node)
@@ -363,7 +363,15 @@ async fn rebalance_executes_its_plan_and_preferred_leaders_return() {
     nodes.stop(fourth).await;
     nodes.run(fourth).await;
     until("leadership returning to the node", || async {
-        nodes.broker(0).node().view().leaders.values().filter(|(node, _)| *node == 4).count() >= 2
+        nodes
+            .broker(0)
+            .node()
+            .shared_view()
+            .leaders
+            .iter()
+            .filter(|(_, (node, _))| *node == 4)
+            .count()
+            >= 2
     })
     .await;
 }

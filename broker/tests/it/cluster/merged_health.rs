@@ -92,8 +92,10 @@ async fn stalled_disk_is_one_problem_and_its_replicas_are_not_in_sync() {
     })
     .await;
     let node = nodes.broker(0).node();
-    let (view, for_kafka) = (node.view(), node.replica_states());
-    assert!(!view.topics["orders"].partitions.iter().any(|it| for_kafka.is_in_sync(it, 3)));
+    let (view, for_kafka) = (node.shared_view(), node.replica_states());
+    assert!(
+        !view.topics.get("orders").unwrap().partitions.iter().any(|it| for_kafka.is_in_sync(it, 3))
+    );
     assert!(!check(&clients, 2).await.is_safe);
     until("node 3 being safe to stop", || async { check(&clients, 3).await.is_safe }).await;
 

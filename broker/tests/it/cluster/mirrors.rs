@@ -306,7 +306,7 @@ async fn pending_schedules_stay_reported_while_the_source_cannot_list_them() {
         v1::ReassignPartitionRequest { topic: SCHEDULES.into(), node_ids, ..Default::default() };
     source.clients.cluster().reassign_partition(request).await.unwrap();
     until("the reassignment", || async {
-        let view = nodes.broker(0).node().view();
+        let view = nodes.broker(0).node().shared_view();
         view.topics.get(SCHEDULES).is_some_and(|topic| topic.partitions[0].replicas.len() == 1)
     })
     .await;

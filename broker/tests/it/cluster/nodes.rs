@@ -260,7 +260,7 @@ impl Nodes {
 
     /// Returns a node's cluster id, which is empty until it belongs to a cluster.
     pub(crate) fn cluster_id(&self, index: usize) -> String {
-        self.broker(index).node().view().cluster_id.clone()
+        self.broker(index).node().shared_view().cluster_id.clone()
     }
 
     /// Returns a node's readiness checks, one per line.
@@ -287,8 +287,9 @@ impl Nodes {
     /// Returns the Raft group ids of a topic's partitions, from the first running node.
     pub(crate) fn groups(&self, topic: &str) -> Vec<u64> {
         let broker = self.running().next().expect("a node is running");
-        let view = broker.node().view();
-        let groups = view.topics[topic].partitions.iter().map(|partition| partition.group);
+        let view = broker.node().shared_view();
+        let groups =
+            view.topics.get(topic).unwrap().partitions.iter().map(|partition| partition.group);
         groups.collect()
     }
 
@@ -297,7 +298,7 @@ impl Nodes {
     pub(crate) async fn wait_for_replicas(&self, topic: &str) {
         let has_replicas = |broker: &Broker| {
             let node = broker.node();
-            node.view().topics.get(topic).is_some_and(|topic| {
+            node.shared_view().topics.get(topic).is_some_and(|topic| {
                 topic.partitions.iter().all(|partition| {
                     let is_assigned = partition.replicas.iter().any(|(_, on)| *on == node.id());
                     !is_assigned || node.replica(partition.group).is_some()
@@ -326,7 +327,7 @@ impl Nodes {
             });
             let leader = leaders.next()?;
             let agreed = running.clone().all(|index| {
-                let view = self.broker(index).node().view();
+                let view = self.broker(index).node().shared_view();
                 view.leaders.get(&group).is_some_and(|(node, _)| *node == leader as u64 + 1)
             });
             (agreed && leaders.next().is_none()).then_some(leader)

@@ -107,7 +107,7 @@ async fn reassignment_to_a_dead_node_is_rejected() {
     let fourth = nodes.join_extra_node().await;
     until("node 1 seeing the new node", || async {
         let node = nodes.broker(0).node();
-        node.view().nodes.contains_key(&4) && node.is_alive(4)
+        node.shared_view().nodes.contains_key(&4) && node.is_alive(4)
     })
     .await;
     reassign(&nodes, 0, &[1, 2, fourth as u64 + 1], &[]).await.unwrap();

@@ -395,3 +395,10 @@ pub(crate) async fn run_until_exit(
     let status = process.wait_exit().await;
     (status.code(), process.log_output())
 }
+
+/// Returns the broker of a released commit.
+pub(crate) fn released_broker(release: &str) -> PathBuf {
+    let releases = std::env::var_os("HIGHWATER_RELEASES")
+        .expect("set HIGHWATER_RELEASES to the directory that scripts/releases prints");
+    Path::new(&releases).join(release).join("broker")
+}

@@ -20,7 +20,9 @@ async fn reassign(nodes: &Nodes, index: usize, node_ids: &[u64], replace_node_id
 
 /// Waits until the reassignment is complete. Returns the ids of the nodes with replicas.
 async fn wait_reassigned(nodes: &Nodes, index: usize) -> Vec<u64> {
-    let partition = || nodes.broker(index).node().view().topics["orders"].partitions[0].clone();
+    let partition = || {
+        nodes.broker(index).node().shared_view().topics.get("orders").unwrap().partitions[0].clone()
+    };
     until("the move being finished", || async {
         partition().target.is_empty() && partition().joined_from != 0
     })
@@ -83,8 +85,8 @@ async fn partition_moves_away_from_its_leader_under_load() {
 }
 
 fn moved_from(nodes: &Nodes) -> Vec<u64> {
-    let view = nodes.broker(0).node().view();
-    view.topics["orders"].partitions[0].replica_nodes().collect()
+    let view = nodes.broker(0).node().shared_view();
+    view.topics.get("orders").unwrap().partitions[0].replica_nodes().collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

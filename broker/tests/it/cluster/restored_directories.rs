@@ -88,10 +88,8 @@ async fn snapshot_of_the_current_run_forms_no_majority_and_is_rebuilt() {
 
 /// Returns a cluster in which the second node is stopped, and has last run on a copy of its
 /// directory. Only that copy and the first node have the topic's event.
-async fn cluster_after_a_copy_has_run(level: u32, parent: &Path) -> (Nodes, PathBuf) {
-    let mut nodes = Nodes::prepare(|_| {});
-    (0..3).for_each(|index| nodes.set_level(index, level));
-    nodes.run_all().await;
+async fn cluster_after_a_copy_has_run(parent: &Path) -> (Nodes, PathBuf) {
+    let mut nodes = Nodes::start(|_| {}).await;
     nodes.clients(0).create_topic(TOPIC, 1).await;
     nodes.wait_for_replicas(TOPIC).await;
     nodes.stop_all().await;
@@ -111,7 +109,7 @@ async fn cluster_after_a_copy_has_run(level: u32, parent: &Path) -> (Nodes, Path
 #[tokio::test(flavor = "multi_thread")]
 async fn directory_whose_copy_has_run_is_rebuilt_and_so_is_the_copy_when_it_returns() {
     let parent = tempfile::tempdir().unwrap();
-    let (mut nodes, copy) = cluster_after_a_copy_has_run(9, parent.path()).await;
+    let (mut nodes, copy) = cluster_after_a_copy_has_run(parent.path()).await;
     let group = nodes.groups(TOPIC)[0];
     let mut replaced = nodes.replica(0, group).replica_id();
     for data_dir in [nodes.config(1).node.data_dir.clone(), copy] {
@@ -127,22 +125,4 @@ async fn directory_whose_copy_has_run_is_rebuilt_and_so_is_the_copy_when_it_retu
         assert_eq!(nodes.fetch_all(1, TOPIC).await.len(), 1);
         nodes.stop(1).await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn below_level_9_a_directory_whose_copy_has_run_exits_before_it_votes() {
-    let parent = tempfile::tempdir().unwrap();
-    let (mut nodes, copy) = cluster_after_a_copy_has_run(8, parent.path()).await;
-    // A supervisor's restarts must not make the original acceptable.
-    for _ in 0..3 {
-        nodes.run(1).await;
-        let why = soon("the node exiting", nodes.broker(1).wait_fatal()).await;
-        assert!(why.contains("node.data_dir") && why.contains("is an old copy"), "{why}");
-        assert!(nodes.broker(1).node().is_misconfigured());
-        nodes.stop(1).await;
-    }
-    nodes.config(1).node.data_dir = copy.clone();
-    nodes.run_all().await;
-    assert_eq!(nodes.fetch_all(2, TOPIC).await.len(), 1);
-    assert_eq!(stored_runs(&copy), Runs::default(), "a rollback must remain possible");
 }

@@ -9,6 +9,7 @@ pub(super) mod test_cluster;
 use futures::StreamExt;
 use futures::future::join_all;
 use highwater_client::{Auth, NewTopic};
+use highwater_proto::feature_level;
 use highwater_proto::{quota_mask, v1};
 use tokio::io::AsyncReadExt;
 use tonic::Code;
@@ -181,11 +182,11 @@ async fn limits_hold_under_concurrent_changes_through_all_nodes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn users_are_managed_during_a_rolling_upgrade() {
     let mut rig = TestCluster::prepare(|_| {}).await;
-    rig.nodes.set_level(2, 5);
+    rig.nodes.set_level(2, feature_level::MIN);
     rig.nodes.run_all().await;
     let ada = rig.enable_auth("ada").await;
     let admin = rig.socket(1).await;
-    assert_eq!(rig.nodes.broker(1).node().feature_level(), 5);
+    assert_eq!(rig.nodes.broker(1).node().feature_level(), feature_level::MIN);
     let keys = join_all((0..3).map(|_| admin.create_key("ada", None))).await;
     let keys: Vec<_> = keys.into_iter().map(Result::unwrap).collect();
     for revoked in join_all(keys.iter().map(|key| admin.revoke_key("ada", &key.id))).await {

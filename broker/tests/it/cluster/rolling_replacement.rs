@@ -6,19 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use highwater_client::{Client, NewTopic};
-use highwater_proto::v1;
-use highwater_proto::v1::schedule_service_client::ScheduleServiceClient;
 use highwater_testing::free_address;
 
-use super::kafka_transactions::{assert_transactions_are_rejected, assert_transactions_work};
+use super::kafka_transactions::assert_transactions_work;
 use super::processes::*;
 use crate::harness::*;
-use crate::kafka::KafkaConnection;
 use crate::kafka::transactions::client::KafkaClient;
 use crate::kafka::transactions::producer::TOPIC as TRANSACTIONAL_TOPIC;
 
 const TOPIC: &str = "events";
-const RELEASES_WITHOUT_TRANSACTIONS: [&str; 2] = ["6109f82", "6229031"];
 
 /// The current nodes of a cluster whose membership changes.
 struct Members {
@@ -40,33 +36,7 @@ struct Member {
 impl Member {
     fn run(&mut self, binary: &Path) {
         self.process.binary = binary.to_owned();
-        // The first release has no Kafka listener.
-        let variable = "HIGHWATER__KAFKA__LISTEN";
-        self.process.variables.retain(|(name, _)| *name != variable);
-        if binary == Path::new(BROKER) {
-            self.process.variables.push((variable, self.kafka.to_string().into()));
-        }
         self.process.run();
-    }
-
-    /// Asserts that this node rejects schedules and transactions, as the partition's leader too.
-    async fn assert_rejects_transactions(&self, client: &Client) {
-        until("the node leading", || async {
-            let admin = client.admin();
-            let _ = admin.transfer_leadership(TRANSACTIONAL_TOPIC, 0, Some(self.id)).await;
-            let topic = admin.get_topic(TRANSACTIONAL_TOPIC).await;
-            topic.is_ok_and(|topic| topic.partitions[0].leader == Some(self.id))
-        })
-        .await;
-        let clients = Clients::connect(self.process.client_address.parse().unwrap());
-        assert_transactions_are_rejected(&mut KafkaConnection::connect(self.kafka).await, &clients)
-            .await;
-        let create = v1::ScheduleServiceCreateRequest {
-            topic: TRANSACTIONAL_TOPIC.into(),
-            ..Default::default()
-        };
-        let rejection = ScheduleServiceClient::new(clients.channel()).create(create).await;
-        assert_eq!(reason(&rejection.unwrap_err()), "NOT_READY");
     }
 }
 
@@ -94,7 +64,9 @@ impl Members {
         let mut process = Process::prepare(dir, &internal, &flags);
         let settings = (self.settings)(id).into_iter();
         process.variables.extend(settings.map(|(name, value)| (name, value.into())));
-        let mut member = Member { id, internal, kafka: free_address().parse().unwrap(), process };
+        let kafka: SocketAddr = free_address().parse().unwrap();
+        process.variables.push(("HIGHWATER__KAFKA__LISTEN", kafka.to_string().into()));
+        let mut member = Member { id, internal, kafka, process };
         member.run(binary);
         self.nodes.push(member);
     }
@@ -247,48 +219,11 @@ async fn only_machine_of_each_rack_is_replaced_three_times_without_a_command() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released binaries"]
-async fn rolling_upgrade_from_6109f82_loses_no_event() {
-    upgrade_under_load("6109f82").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released binaries"]
-async fn rolling_upgrade_from_6229031_loses_no_event() {
-    upgrade_under_load("6229031").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released binaries"]
-async fn rolling_upgrade_from_889f87c_loses_no_event() {
-    upgrade_under_load("889f87c").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released binaries"]
-async fn rolling_upgrade_from_3b6e29c_loses_no_event() {
-    upgrade_under_load("3b6e29c").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released binaries"]
-async fn rolling_upgrade_from_3631b1f_loses_no_event() {
-    upgrade_under_load("3631b1f").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released binaries"]
-async fn rolling_upgrade_from_b7808c6e_loses_no_event() {
-    upgrade_under_load("b7808c6e").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released binaries"]
 async fn exposed_cluster_stops_upgrading_at_its_first_node() {
-    let releases = std::env::var_os("HIGHWATER_RELEASES").expect("set HIGHWATER_RELEASES");
     let address = crate::access::own_address().expect("this machine has only a loopback address");
     let mut processes = Processes::prepare(&[], |_| Vec::new());
     for node in &mut processes.nodes {
-        node.binary = Path::new(&releases).join("b7808c6e/broker");
+        node.binary = released_broker("b7808c6e");
         node.listen_on(address);
     }
     processes.run_all().await;
@@ -337,12 +272,11 @@ async fn exposed_cluster_stops_upgrading_at_its_first_node() {
     assert_stored_once(&client, &acknowledged).await;
 }
 
-/// Starts three nodes of `release`, and upgrades, downgrades and upgrades them one at a time while
-/// a client publishes. Transactions that the release lacks must wait for finalization.
-async fn upgrade_under_load(release: &str) {
-    let releases = std::env::var_os("HIGHWATER_RELEASES")
-        .expect("set HIGHWATER_RELEASES to the directory that scripts/releases prints");
-    let old = Path::new(&releases).join(release).join("broker");
+/// Upgrades, downgrades and upgrades the nodes one at a time while a client publishes.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released binaries"]
+async fn rolling_upgrade_from_b7808c6e_loses_no_event() {
+    let old = released_broker("b7808c6e");
     let dir = tempfile::tempdir().unwrap();
     let mut members = Members::start(dir.path(), &old).await;
     let client = members.client().await;
@@ -369,9 +303,6 @@ async fn upgrade_under_load(release: &str) {
             for member in &mut members.nodes {
                 restart(member, binary).await;
             }
-        }
-        if RELEASES_WITHOUT_TRANSACTIONS.contains(&release) {
-            members.nodes[1].assert_rejects_transactions(&client).await;
         }
         until("finalization", || async { client.admin().finalize_upgrade().await.is_ok() }).await;
         done.store(true, Ordering::Release);

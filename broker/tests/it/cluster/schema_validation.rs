@@ -82,7 +82,7 @@ impl Cluster {
         let set = [("schema.validation".to_owned(), "id".to_owned())];
         self.client.admin().update_topic(topic, set, []).await.unwrap();
         let has_it = |index| {
-            let view = self.nodes.broker(index).node().view();
+            let view = self.nodes.broker(index).node().shared_view();
             let value = view.topics.get(topic).and_then(|it| it.config.get("schema.validation"));
             value.is_some_and(|value| value == "id")
         };

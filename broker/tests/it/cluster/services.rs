@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_broker::cluster::{FEATURE_LEVEL, METADATA_GROUP};
+use highwater_broker::cluster::METADATA_GROUP;
 use highwater_broker::env::{Clock, SystemClock};
 use highwater_proto::v1;
 use tokio::runtime::Handle;
@@ -153,23 +153,10 @@ async fn new_metadata_leader_restarts_every_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn registry_requires_all_nodes_upgraded_and_survives_restarts() {
-    let mut nodes = Nodes::prepare(|_| {});
-    for index in 0..3 {
-        nodes.set_level(index, 1);
-    }
-    nodes.run_all().await;
-    let refused = register(&nodes.clients(0), instance("a", LEASE)).await.unwrap_err();
-    assert_eq!(reason(&refused), "NOT_READY");
-    assert!(refused.message().contains("feature level 2"), "{refused}");
-    assert!(listed(&nodes.clients(1), "").await.is_empty());
-    for index in 0..3 {
-        nodes.stop(index).await;
-        nodes.set_level(index, FEATURE_LEVEL);
-        nodes.run_all().await;
-    }
+async fn registry_survives_restarts() {
+    let mut nodes = Nodes::start(|_| {}).await;
     let hour = Duration::from_secs(3_600);
-    until("the feature level rising", || async {
+    until("the registration", || async {
         register(&nodes.clients(0), instance("a", hour)).await.is_ok()
     })
     .await;

@@ -241,13 +241,13 @@ async fn retention_covers_both_tiers_and_may_overtake_stalled_uploads() {
 async fn deleted_topic_is_swept_after_its_delay_and_an_unknown_one_never() {
     let mut tiered = Tiered::start(|config| config.remote.delete_after_ms = DAY_MS).await;
     tiered.upload(0..1).await;
-    let id = tiered.nodes.broker(0).node().view().topics["orders"].id.clone();
+    let id = tiered.nodes.broker(0).node().shared_view().topics.get("orders").unwrap().id.clone();
     let unknown = tiered.keys(".events")[0].replace(&id, "unknown");
     tiered.store.insert(&unknown, Bytes::new());
     until("the deletion", || async {
         let request = v1::TopicServiceDeleteRequest { name: "orders".into() };
         _ = tiered.clients().topics().delete(request).await;
-        !tiered.nodes.broker(0).node().view().topics.contains_key("orders")
+        !tiered.nodes.broker(0).node().shared_view().topics.contains_key("orders")
     })
     .await;
     tiered.nodes.stop_all().await;

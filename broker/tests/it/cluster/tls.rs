@@ -110,7 +110,7 @@ async fn node_without_a_certificate_cannot_join() {
         failed.unwrap() > 0
     })
     .await;
-    assert_eq!(nodes.broker(0).node().view().nodes.len(), 3);
+    assert_eq!(nodes.broker(0).node().shared_view().nodes.len(), 3);
 }
 
 /// Both halves of a stream, which must stay open until the sent messages arrive.

@@ -55,7 +55,8 @@ async fn node_that_loses_the_race_to_create_a_topic_knows_the_topic() {
     for name in (0..20).map(|round| format!("orders-{round}")) {
         let create = async |index: usize| {
             let node = nodes.broker(index).node();
-            let created = node.create_topic(&name, 1, 1, BTreeMap::new()).await;
+            let created =
+                node.create_assigned_topic(&name, 1, 1, Vec::new(), BTreeMap::new()).await;
             assert!(node.topic(&name, "").is_ok(), "node {index} after {:?}", created.err());
             created.map(drop).map_err(|error| error.reason())
         };

@@ -107,15 +107,3 @@ async fn cleanup_policy_changes_in_both_directions_on_a_live_topic() {
     .await;
     until_smaller_than(&nodes, 5_000).await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn settings_that_an_older_node_would_ignore_are_rejected_during_an_upgrade() {
-    let mut nodes = Nodes::prepare(configure);
-    nodes.set_level(2, 5);
-    nodes.run_all().await;
-    nodes.clients(0).create_topic(TOPIC, 1).await;
-    for setting in [("cleanup.policy", "compact"), ("message.timestamp.type", "LogAppendTime")] {
-        let status = set(&nodes, &[setting]).await.unwrap_err();
-        assert!(status.message().contains("feature level 6"), "{status}");
-    }
-}

@@ -174,19 +174,13 @@ async fn node_below_the_cluster_feature_level_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quota_by_client_id_is_rejected_until_every_node_can_store_it() {
-    let mut nodes = Nodes::prepare(|_| {});
-    nodes.set_level(2, 5);
-    nodes.run_all().await;
+async fn quota_by_client_id_survives_a_restart() {
+    let mut nodes = Nodes::start(|_| {}).await;
     let service =
         |nodes: &Nodes, index| ClientQuotaServiceClient::new(nodes.clients(index).channel());
     let limits = Some(v1::Quota { requests_per_s: 9, ..Default::default() });
     let quota = v1::ClientQuota { client_id: "etl".into(), quota: limits };
     let request = || v1::SetClientQuotaRequest { quota: Some(quota.clone()) };
-    let rejection = service(&nodes, 0).set_client_quota(request()).await.unwrap_err();
-    assert!(rejection.message().contains("feature level 6"), "{rejection}");
-
-    restart(&mut nodes, 2, FEATURE_LEVEL).await;
     until("the quota to be accepted", || async {
         service(&nodes, 0).set_client_quota(request()).await.is_ok()
     })

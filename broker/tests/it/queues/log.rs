@@ -323,7 +323,8 @@ async fn acknowledged_messages_leave_neither_an_active_segment_nor_spares() {
     until("the deletion", || async { first_page(&clients, TOPIC).await.log_start_offset == 8 })
         .await;
     acknowledge(&queue, &queue.take(1).await).await;
-    let raft_group = broker.broker.node().view().topics[TOPIC].partitions[0].group;
+    let raft_group =
+        broker.broker.node().shared_view().topics.get(TOPIC).unwrap().partitions[0].group;
     let dir = broker.dir.path().join(format!("groups/{raft_group}"));
     until("the space", || async {
         let files = std::fs::read_dir(&dir).unwrap().filter_map(|it| it.ok()?.metadata().ok());

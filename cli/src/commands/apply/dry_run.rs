@@ -4,7 +4,7 @@
 //! fail because of earlier ones, and checks those that have no validating request of their own.
 
 use highwater_client::dry_run::{DryRun, REQUEST_BYTES_MAX};
-use highwater_client::{Acl, Admin, reason};
+use highwater_client::{Acl, Admin};
 
 use super::{can_share_request, mirrors};
 use crate::commands::Session;
@@ -48,18 +48,14 @@ pub(super) async fn check(
     if origins.is_empty() {
         return Ok(());
     }
-    let warn = |why: &str| notice(&format!("warning: the plan is not checked as a whole: {why}"));
     if !run.fits() {
-        warn(&format!("it exceeds {} MiB; apply fewer files at once", REQUEST_BYTES_MAX >> 20));
+        notice(&format!(
+            "warning: the plan is not checked as a whole: it exceeds {} MiB; apply fewer files at once",
+            REQUEST_BYTES_MAX >> 20
+        ));
         return Ok(());
     }
-    let outcome = match session.with_timeout("checking the plan", admin.dry_run(run)).await {
-        Err(failure) if failure.has_reason(reason::UNIMPLEMENTED) => {
-            warn("the broker is older than version 0.5.0");
-            return Ok(());
-        }
-        outcome => outcome?,
-    };
+    let outcome = session.with_timeout("checking the plan", admin.dry_run(run)).await?;
     if let Some((index, error)) = outcome.rejection {
         return Err(match origins[index] {
             Origin::Step(position) => {
@@ -162,7 +158,6 @@ fn add(run: &mut DryRun, batch: &[Step]) {
             }
         }
         Action::Grant(name, right) => run.grant(name, right),
-        Action::Revoke(name, right) => run.withdraw(name, right),
         Action::CreateAcls(_) => run.create_acls(&acls),
         Action::DeleteAcls(_) => run.delete_acls(&acls),
         Action::SetQuota(quota) => run.set_quota(quota),
@@ -172,7 +167,6 @@ fn add(run: &mut DryRun, batch: &[Step]) {
         Action::SetSchemaSettings(..)
         | Action::DeleteSubject(_)
         | Action::CancelSchedule(_)
-        | Action::SetBalancing(_)
-        | Action::Unsupported => {}
+        | Action::SetBalancing(_) => {}
     }
 }

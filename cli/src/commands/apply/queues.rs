@@ -9,7 +9,7 @@ use highwater_client::{Admin, escape, reason};
 use super::Options;
 use super::dry_run::Checks;
 use super::mirrors::Mirrored;
-use crate::commands::queue::definitions_if_supported;
+use crate::commands::queue::definitions;
 use crate::commands::queue_update::QueueUpdate;
 use crate::commands::{RETRY_BACKOFF, Session, losses};
 use crate::env;
@@ -38,7 +38,7 @@ pub(super) async fn plan(
     if manifest.queues.is_empty() && prune.is_empty() {
         return Ok(plan);
     }
-    let existing = definitions_if_supported(session, admin).await?;
+    let existing = definitions(session, admin).await?;
     let existing: BTreeMap<&str, &Queue> = existing.iter().map(|it| (&*it.name, it)).collect();
     for (name, entry) in &manifest.queues {
         let what = format!("queue {name}");

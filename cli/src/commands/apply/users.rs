@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_client::{Admin, Quota, reason};
 
 use crate::commands::Session;
-use crate::commands::acl::list_if_supported;
+use crate::commands::acl;
 use crate::commands::quota::{self, all_quotas, set_limit};
 use crate::failure::Failure;
 use crate::manifest::Manifest;
@@ -18,7 +18,7 @@ pub(in crate::commands) async fn access_state(
     session: &Session,
     admin: &Admin,
 ) -> Result<AccessState, Failure> {
-    let acls = list_if_supported(session, admin).await?;
+    let acls = acl::list(session, admin).await?;
     Ok(AccessState::new(session.with_timeout("listing users", admin.users()).await?, acls))
 }
 

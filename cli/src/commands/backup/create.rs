@@ -13,7 +13,6 @@ mod visibility;
 use std::collections::BTreeMap;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use highwater_client::feature_level;
 use highwater_client::{Admin, CommittedOffset, TopicListing, reason};
 use serde::Serialize;
 
@@ -50,7 +49,6 @@ struct Creator<'a> {
     /// The newest saved copy of each topic, by its ID.
     previous: BTreeMap<String, TopicCopy>,
     unreadable: damage::Unreadable,
-    has_schedules: bool,
 }
 
 #[derive(Serialize)]
@@ -103,7 +101,6 @@ async fn create(session: &Session, arguments: &CreateBackup) -> Result<(), Failu
         staging: &staging,
         previous: previous_copies(&repository, &run.cluster_id, &topics).await?,
         unreadable: damage::find(&admin, &topics, false).await,
-        has_schedules: cluster.broker.feature_level >= feature_level::SCHEDULES,
     };
     let saved = creator.cut_and_copy(&mut topics).await;
     let (mut cut, mut copies) = saved.map_err(|failure| failure.context("nothing was saved"))?;
@@ -119,12 +116,12 @@ async fn create(session: &Session, arguments: &CreateBackup) -> Result<(), Failu
     });
     run.whole_transactions = Some(split_cause.is_none());
 
-    let saved_schemas = schemas::save(session, &client, &repository, &staging).await;
+    let saved_schemas = schemas::save(&client, &repository, &staging).await;
     run.schemas = saved_schemas.map_err(|failure| failure.context("nothing was saved"))?;
     // Permissions may have been revoked, or authorization turned on, during the run.
     let checked = visibility.check(session, &admin, &run.selection, &topics).await;
     checked.map_err(|failure| failure.context("nothing was saved"))?;
-    run.hidden = visibility.hidden();
+    run.hidden = Some(visibility.hidden());
 
     let (mut new_records, mut new_bytes) = (0, 0);
     let mut unreadable = Vec::new();

@@ -31,7 +31,7 @@ pub(super) async fn run(
     style: &mut Style,
     watcher: &Watcher<'_>,
 ) -> Result<(), Failure> {
-    let (admin, filter) = (client.admin(), search::broker_filter(client, consume).await);
+    let (admin, filter) = (client.admin(), search::broker_filter(consume));
     let (start, mut members, mut ends) = (position.start()?, Vec::new(), Vec::new());
     for topic in &consume.topics {
         check_start(session, &admin, topic, group, start).await?;

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use highwater_client::feature_level;
 use highwater_client::{Client, Event};
 use highwater_filter::{DeliveryFilter, Filter, Searchable, decoded_text};
 use highwater_schemas::SchemaType;
@@ -14,16 +13,9 @@ use crate::views::Decoded;
 
 /// Returns the filter that the brokers can apply for the search, so that they do not send the other
 /// events. It is empty if they cannot.
-pub(super) async fn broker_filter(client: &Client, consume: &Consume) -> String {
-    let Some(filter) = consume.filter.as_ref().and_then(DeliveryFilter::equivalent_to) else {
-        return String::new();
-    };
-    match client.admin().cluster_info().await {
-        Ok(cluster) if cluster.broker.feature_level >= feature_level::FILTERS => {
-            filter.as_str().to_owned()
-        }
-        _ => String::new(),
-    }
+pub(super) fn broker_filter(consume: &Consume) -> String {
+    let filter = consume.filter.as_ref().and_then(DeliveryFilter::equivalent_to);
+    filter.map(|it| it.as_str().to_owned()).unwrap_or_default()
 }
 
 /// Decodes and filters events.

@@ -144,9 +144,9 @@ impl<'a> TopicReader<'a> {
     }
 
     async fn follow(self, plan: &Plan<'_>) -> Result<Events, Failure> {
-        let Self { session, client, consume, .. } = self;
+        let Self { session, consume, .. } = self;
         // Only here do the brokers filter: a search that ends reports how many events it examined.
-        let filter = search::broker_filter(client, consume).await;
+        let filter = search::broker_filter(consume);
         let mut builder = self.consumer(plan, plan.range.starts.keys()).filter(filter);
         if !consume.partitions.is_empty() {
             builder = builder.partitions(consume.partitions.clone());

@@ -201,11 +201,11 @@ impl Import {
     }
 }
 
-/// Reserves IDs, or warns if the caller or the broker cannot.
+/// Reserves IDs, or warns if the caller or the registry does not permit that.
 pub(crate) async fn reserve_ids(schemas: &Schemas, ids: &UsedIds) -> Result<(), Failure> {
     match schemas.reserve_ids(ids).await {
         Err(error)
-            if read::is_denied_or_unsupported(&error)
+            if error.reason() == reason::NOT_ALLOWED
                 || error.reason() == reason::SCHEMA_OPERATION_NOT_PERMITTED =>
         {
             notice(&format!(

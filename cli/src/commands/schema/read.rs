@@ -1,10 +1,8 @@
 //! Reads the cluster's registry into a [`Snapshot`]. The client's timeout applies to each request.
 
-use highwater_client::feature_level;
 use highwater_client::schema::{Deleted, EffectiveSettings, Schemas, UsedIds, VersionFilter};
-use highwater_client::{Admin, AdminError, Code, reason};
+use highwater_client::{AdminError, reason};
 
-use crate::commands::Session;
 use crate::failure::Failure;
 use crate::schema::{REGISTRY, Slot, Snapshot, slot_of};
 
@@ -13,20 +11,9 @@ pub(crate) fn failed(context: &str) -> impl Fn(AdminError) -> Failure + '_ {
     move |error| Failure::from(error).context(context)
 }
 
-/// Returns everything that the caller may read; nothing if the cluster is too old for a registry.
-pub(crate) async fn all_if_supported(
-    session: &Session,
-    admin: &Admin,
-    schemas: &Schemas,
-) -> Result<Snapshot, Failure> {
-    let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
-    if cluster.broker.feature_level < feature_level::SCHEMAS {
-        return Ok(Snapshot::default());
-    }
-    match all_with_ids(schemas).await {
-        Err(error) if error.code() == Code::Unimplemented => Ok(Snapshot::default()),
-        read => read.map_err(failed("reading the schema registry")),
-    }
+/// Returns everything that the caller may read.
+pub(crate) async fn registry(schemas: &Schemas) -> Result<Snapshot, Failure> {
+    all_with_ids(schemas).await.map_err(failed("reading the schema registry"))
 }
 
 /// Returns everything that the caller may read.
@@ -54,16 +41,12 @@ pub(crate) async fn all_with_ids(schemas: &Schemas) -> Result<Snapshot, AdminErr
     Ok(Snapshot { used_ids: used_ids(schemas).await?, ..snapshot })
 }
 
-/// Returns none if the caller may not read them, or if the broker is too old to list them.
+/// Returns none if the caller may not read them.
 async fn used_ids(schemas: &Schemas) -> Result<UsedIds, AdminError> {
     match schemas.used_ids().await {
-        Err(error) if is_denied_or_unsupported(&error) => Ok(UsedIds::default()),
+        Err(error) if error.reason() == reason::NOT_ALLOWED => Ok(UsedIds::default()),
         used => used,
     }
-}
-
-pub(super) fn is_denied_or_unsupported(error: &AdminError) -> bool {
-    error.reason() == reason::NOT_ALLOWED || error.code() == Code::Unimplemented
 }
 
 /// Returns the settings of the whole registry, if the caller may read them.

@@ -24,11 +24,8 @@ _PLAN_TOPIC = Method("TopicService/Plan", pb.TopicServicePlanResponse)
 _GET_QUEUE = Method("QueueService/Get", pb.QueueServiceGetResponse)
 _CREATE_QUEUE = Method("QueueService/Create", pb.QueueServiceCreateResponse, writes=True)
 _PLAN_QUEUE = Method("QueueService/Update", pb.QueueServiceUpdateResponse)
-_UPDATE_QUEUE = Method("QueueService/Update", pb.QueueServiceUpdateResponse, writes=True)
 _UPDATE_FILTER = Method("QueueFilterService/Update", pb.QueueServiceUpdateResponse, writes=True)
 _FETCH_FILTERED = Method("FilteredConsumerService/Fetch", pb.FetchResponse)
-# From this feature level, a queue can hold jobs of earlier filters, which QueueService discards.
-_KEPT_FILTERS_LEVEL = 8
 
 logger = logging.getLogger("highwater_client")
 
@@ -159,12 +156,7 @@ def _reconcile_filter(
     current = _filter_of(queue)
     if not covers(current, declared):
         update = pb.QueueServiceUpdateRequest(name=queue.name, set={"filter": declared})
-        transport.find_topic(queue.topic, deadline)  # Updates the feature level.
-        if transport.feature_level >= _KEPT_FILTERS_LEVEL:
-            request = pb.QueueFilterServiceUpdateRequest(update=update)
-            transport.call(_UPDATE_FILTER, request, deadline)
-        else:
-            transport.call(_UPDATE_QUEUE, update, deadline)
+        transport.call(_UPDATE_FILTER, pb.QueueFilterServiceUpdateRequest(update=update), deadline)
         logger.info("widened the filter of queue %r from %r to %r", queue.name, current, declared)
     elif not covers(declared, current):
         message = "queue %r keeps its filter %r, which is wider than the declared %r"

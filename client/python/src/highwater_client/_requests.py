@@ -24,8 +24,6 @@ _SETTLE = Method("QueueService/Acknowledge", pb.QueueServiceAcknowledgeResponse,
 _RECEIVE_WAIT_MS = 1_000
 _BUSY = (("highwater-busy", "true"),)
 _SETTINGS_AGE_S_MAX = 5
-# Below this feature level, a new leader keeps only the locks that are renewed within 2 s.
-_STORED_LOCKS_LEVEL = 7
 
 
 class Loss(NamedTuple):
@@ -52,11 +50,6 @@ class QueueRequests:
         self._worker = f"{transport.settings.client_id}@{socket.gethostname()}:{os.getpid()}"
         self._refresh_at = 0.0
         self._filter: str | None = None
-
-    @property
-    def stores_locks(self) -> bool:
-        """Whether locks survive a change of leader without frequent renewals."""
-        return self._transport.feature_level >= _STORED_LOCKS_LEVEL
 
     @property
     def delivers_once(self) -> bool:

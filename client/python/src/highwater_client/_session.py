@@ -402,12 +402,9 @@ class Session:
         if self._closed.wait(min(self._requests.lock_s / 10, _RENEWAL_CHECK_S)):
             return
         now, lock_s = time.monotonic(), self._requests.lock_s
-        share = 1 / 3 if self._requests.stores_locks else 0
         with self._mutex:
             live = [it for it in self._held if not it.is_lost]
-        if not (
-            due := [it for it in live if now - it.renewed_at > share * min(it.duration_s, lock_s)]
-        ):
+        if not (due := [it for it in live if now - it.renewed_at > min(it.duration_s, lock_s) / 3]):
             return
         # This leaves time for another node if the current one hangs.
         timeout_s = max(lock_s / 4, _RENEWAL_CHECK_S)

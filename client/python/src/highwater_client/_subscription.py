@@ -76,7 +76,6 @@ class Subscription:
         self._stream: Stream[pubsub.SubscribeResponse] | None = None
         self._error: Exception | None = None
         self._closed = threading.Event()
-        self._outdated_nodes = set[str]()
         self._outage = _Outage()
 
     def __enter__(self) -> Self:
@@ -169,7 +168,6 @@ class Subscription:
                 self._disconnect()
                 self._recover(stream.address, error)
             return
-        self._outdated_nodes.discard(stream.address)
         # The first response only confirms the request.
         if stream.responses > 1:
             self._outage = _Outage()
@@ -186,14 +184,6 @@ class Subscription:
 
     def _recover(self, address: str, error: HighwaterError) -> None:
         """Prepares the next attempt, or raises the error if there is none."""
-        if error.reason == "UNIMPLEMENTED":
-            self._outdated_nodes.add(address)
-            why = "subscribe needs a newer broker; upgrade the brokers"
-            if self._outdated_nodes.issuperset(self._transport.addresses):
-                raise HighwaterError(error.reason, why)
-            error = UnavailableError(error.reason, f"{address}: {why}")
-        else:
-            self._outdated_nodes.discard(address)
         if not error.retriable:
             raise error
         self._transport.fail_over(address)

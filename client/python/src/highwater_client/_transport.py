@@ -53,7 +53,6 @@ class Transport:
     def __init__(self, settings: Settings):
         _patching.check_client()
         self.settings = settings
-        self.feature_level = 0
         # By queue, for the workers of this client.
         self.declared_filters: dict[str, str] = {}
         self._cluster_id = ""
@@ -135,7 +134,7 @@ class Transport:
         return next(iter(response.topics), None)
 
     def refresh(self) -> None:
-        """Updates the nodes and the feature level."""
+        """Updates the nodes."""
         self.attempt(_GET_CLUSTER, pb.GetClusterRequest(), ATTEMPT_TIMEOUT_S)
 
     def check_usable(self) -> None:
@@ -203,7 +202,7 @@ class Transport:
         if not broker.cluster_id:
             raise UnavailableError("NOT_READY", f"{node.address} has not joined a cluster yet")
         with self._lock:
-            self._cluster_id, self.feature_level = broker.cluster_id, broker.feature_level
+            self._cluster_id = broker.cluster_id
             advertised = [it.address for it in metadata.nodes if it.address]
             usable = [it for it in advertised if self.settings.may_connect(it)]
             known = seeds + usable if len(advertised) > 1 else seeds

@@ -7,7 +7,6 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use highwater_wire::epochs::last_before_recovery;
-use tonic::Code;
 
 use super::Driver;
 use crate::consumer::queue::Item;
@@ -89,17 +88,6 @@ impl Driver {
         match (trigger, epoch_end) {
             (Trigger::BeyondEnd(refusal), _) => self.end_partition(partition, refusal),
             (Trigger::Epoch(batch_epoch), Ok(end)) if end.current_leader_epoch >= batch_epoch => {
-                cursor.leader_epoch = Some(batch_epoch);
-            }
-            (Trigger::Epoch(batch_epoch), Err(AdminError::Refused(refusal)))
-                if refusal.code == Code::Unimplemented =>
-            {
-                tracing::warn!(
-                    topic = self.settings.topic,
-                    partition,
-                    position,
-                    "the partition may have been recovered, and the broker is too old to report whether that truncated it"
-                );
                 cursor.leader_epoch = Some(batch_epoch);
             }
             // The lookup failed, or a deposed leader served it. When reading resumes, the same

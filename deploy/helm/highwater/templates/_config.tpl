@@ -8,7 +8,7 @@ node.rack: {{ . | quote }}
 {{- end }}
 {{- /* `helm upgrade --reuse-values` from an older chart has no such value. */}}
 {{- $delay := hasKey .Values "shutdownDelaySeconds" | ternary .Values.shutdownDelaySeconds 10 | int }}
-{{- if and $delay (not (regexMatch "^v?0[.][0-4]([^0-9]|$)" (.Values.image.tag | default ""))) }}
+{{- if $delay }}
 node.shutdown_delay_ms: {{ mul $delay 1000 }}
 {{- end }}
 listen.client: 0.0.0.0:7420
@@ -73,7 +73,6 @@ internal_tls.cert_file: /etc/highwater/internal-tls/$(POD_NAME).crt
 internal_tls.key_file: /etc/highwater/internal-tls/$(POD_NAME).key
 internal_tls.ca_file: /etc/highwater/internal-tls/ca.crt
 {{- end }}
-{{- /* The default is left out, because images before 0.4.0 reject the key. */}}
 {{- if ne (.Values.internalTls.mode | default "require") "require" }}
 internal_tls.mode: {{ .Values.internalTls.mode }}
 {{- end }}

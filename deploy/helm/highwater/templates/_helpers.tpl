@@ -31,11 +31,6 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- join "," $addresses -}}
 {{- end }}
 
-{{/* Not empty unless the image's tag shows a version before 0.6.0. */}}
-{{- define "highwater.knowsPeers" -}}
-{{- if not (regexMatch "^v?0[.][0-5]([^0-9]|$)" (.Values.image.tag | default "")) }}true{{ end -}}
-{{- end }}
-
 {{/* Not empty if the console is served. `helm upgrade --reuse-values` from an older chart has no such value. */}}
 {{- define "highwater.webEnabled" -}}
 {{- if dig "enabled" true (.Values.web | default dict) }}true{{ end -}}

@@ -27,11 +27,9 @@ securityContext:
 {{- $config := include "highwater.mergedConfig" . | fromJson }}
 {{- /* Merged by name, because Helm 4 rejects a variable that is named twice. */}}
 {{- $env := dict "HIGHWATER__NODE__RACK" (dict "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.labels['topology.kubernetes.io/zone']"))) }}
-{{- if include "highwater.knowsPeers" . }}
 {{- /* Optional, because the configuration check may run before the ConfigMap exists. */}}
 {{- $peers := dict "name" (print (include "highwater.name" .) "-peers") "key" "peers" "optional" true }}
 {{- $_ := set $env "HIGHWATER__NODE__PEERS" (dict "valueFrom" (dict "configMapKeyRef" $peers)) }}
-{{- end }}
 {{- range $key, $reference := include "highwater.secretKeys" . | fromYaml }}
 {{- $_ := set $env (print "HIGHWATER__" ($key | replace "." "__" | upper)) (dict "valueFrom" (dict "secretKeyRef" $reference)) }}
 {{- end }}

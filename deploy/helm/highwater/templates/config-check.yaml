@@ -1,8 +1,6 @@
 {{- if include "highwater.checksEnabled" . }}
 {{- include "highwater.checkTlsStep" . }}
 {{- $name := include "highwater.name" . }}
-{{- $running := include "highwater.running" . | fromJson }}
-{{- $changesImage := and $running.image (ne $running.image (include "highwater.image" .)) }}
 # Checks each pod's new settings and files with the new image, and against the running nodes. Unlike
 # the health check it passes while nodes are down, so that it does not block a repairing rollback.
 apiVersion: batch/v1
@@ -31,11 +29,7 @@ spec:
         - name: config
           {{- include "highwater.containerSettings" . | nindent 10 }}
           command: [broker]
-          {{- /*
-          An image before 0.4.0 cannot compare feature levels. It ignores the variable, so a release
-          can stay on it, and rejects the flag, so an upgrade cannot switch to it.
-          */}}
-          args: [config, check{{ if $changesImage }}, --cluster{{ end }}]
+          args: [config, check]
           env:
             - {name: HIGHWATER_CHECK_CLUSTER, value: "true"}
             - name: JOB_COMPLETION_INDEX

@@ -6,7 +6,7 @@
 {{- if and (include "highwater.checksEnabled" .) (not $running.isDown) (not $onlyAddsPods) }}
 {{- /* `helm template` hides the number of running pods, so the job then checks the next ten. */}}
 {{- $end := $running.replicas | default (add .Values.replicas 10) }}
-{{- $dropped := and (include "highwater.knowsPeers" .) (include "highwater.addresses" (list . .Values.replicas $end)) }}
+{{- $dropped := include "highwater.addresses" (list . .Values.replicas $end) }}
 {{- /* The job connects to the old pods, so the new values are only a guess at their TLS settings. */}}
 {{- $guess := include "highwater.clientTls" . | fromJson }}
 {{- if (.Values.upgradeCheck).tlsSecret }}{{ $_ := set $guess "enabled" true }}{{ end }}

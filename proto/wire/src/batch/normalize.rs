@@ -38,12 +38,6 @@ pub(super) fn normalize_as(
     header::replace_header(batch, stated, corrected)
 }
 
-/// Former name of [`validate_and_normalize`].
-#[deprecated(note = "renamed to `validate_and_normalize`")]
-pub fn adopt(batch: Bytes, limits: &BatchLimits) -> Result<(Bytes, BatchHeader), BatchError> {
-    validate_and_normalize(batch, limits)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

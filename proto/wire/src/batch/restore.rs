@@ -142,12 +142,6 @@ fn check_record(
     Ok(bytes)
 }
 
-/// Former name of [`prepare_restore`].
-#[deprecated(note = "renamed to `prepare_restore`")]
-pub fn take_back(batch: Bytes, limits: &BatchLimits) -> Result<(Bytes, BatchHeader), BatchError> {
-    prepare_restore(batch, limits)
-}
-
 /// Returns an empty batch that occupies `offsets` offsets, which must be in `1..=i32::MAX`.
 pub fn gap(offsets: u32) -> Bytes {
     // -1 means no timestamp, as in Kafka.

@@ -2017,7 +2017,7 @@ pub struct CallQueueRequest {
     /// The request.
     #[prost(
         oneof = "call_queue_request::Request",
-        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 15, 16, 17, 18, 19"
     )]
     pub request: ::core::option::Option<call_queue_request::Request>,
 }
@@ -2053,9 +2053,6 @@ pub mod call_queue_request {
         /// Acknowledges messages.
         #[prost(message, tag = "13")]
         Skip(super::super::super::v1::QueueSelection),
-        /// Returns the partition's dead letters. Only to and from nodes that do not know `letters`.
-        #[prost(message, tag = "14")]
-        Redrive(super::super::super::v1::QueueServiceRedriveRequest),
         /// Lists, redrives or dismisses the partition's dead letters.
         #[prost(message, tag = "15")]
         Letters(super::ProcessLetters),
@@ -2203,9 +2200,6 @@ pub struct CallQueueResponse {
     /// For `retry`, `skip` and `purge`: the number of messages whose state changed.
     #[prost(uint64, tag = "8")]
     pub changed: u64,
-    /// For `redrive`: its outcome.
-    #[prost(message, optional, tag = "9")]
-    pub redriven: ::core::option::Option<super::super::v1::QueueServiceRedriveResponse>,
     /// For `letters`: its outcome.
     #[prost(message, optional, tag = "10")]
     pub letters: ::core::option::Option<ProcessedLetters>,

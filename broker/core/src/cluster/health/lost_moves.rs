@@ -23,7 +23,6 @@ pub(super) struct LostMove {
 
 impl Node {
     /// Fetches the members of the partitions whose last move the metadata may lack.
-    #[doc(hidden)]
     pub async fn fetch_unconfirmed_members(&self) -> MemberReports {
         let metadata = self.metadata();
         let unconfirmed = metadata.topics.partitions().filter(|it| metadata.may_lack_move(it));

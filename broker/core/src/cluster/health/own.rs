@@ -28,7 +28,6 @@ pub(crate) fn cannot_create_replicas(node: NodeId, error: impl Display) -> Findi
 
 impl Node {
     /// Returns why this node refuses clients on other machines, while it does.
-    #[doc(hidden)]
     pub fn exposure(&self) -> Option<&str> {
         let why = self.inner.needs_authorization.as_deref()?;
         (self.is_caught_up() && self.shared_view().access.state() != v1::AuthState::On)

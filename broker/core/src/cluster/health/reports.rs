@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_wire::feature_level;
 use highwater_wire::internal::{GetMembersRequest, GetMembersResponse};
 use highwater_wire::v1::{self, RemedyAction};
 
@@ -142,7 +141,6 @@ impl NodeReports {
 
 /// For how long no message has arrived from a node.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Silence {
     pub duration: Duration,
     /// Whether none has arrived since this node started, resumed from a pause, or learned of it.
@@ -150,7 +148,6 @@ pub struct Silence {
 }
 
 impl Node {
-    #[doc(hidden)]
     pub fn silence_of(&self, node: NodeId) -> Silence {
         let peers = &self.inner.peers;
         let listened = self.inner.deps.clock.monotonic().saturating_sub(peers.listening_since());
@@ -160,14 +157,12 @@ impl Node {
         Silence { duration, is_since_start: silence.is_none() }
     }
 
-    #[doc(hidden)]
     pub fn is_stopping(&self) -> bool {
         *self.inner.stopping.borrow()
     }
 
     /// Makes the node report that it is stopping, to probes and to other nodes, while it still
     /// serves everything. Returns false if it already does.
-    #[doc(hidden)]
     pub fn announce_stop(&self) -> bool {
         let is_first = !self.inner.readiness.is_stop_announced.swap(true, Ordering::SeqCst);
         // The other nodes would otherwise take a quick stop for a crash.
@@ -188,7 +183,6 @@ impl Node {
     }
 
     /// Requests a health report from every node.
-    #[doc(hidden)]
     pub async fn node_reports(&self) -> NodeReports {
         self.request_node_reports(&[]).await
     }
@@ -219,13 +213,7 @@ impl Node {
             match response {
                 Some(response) => {
                     reports.stopping.extend(response.is_stopping.then_some(node));
-                    let mut findings = response.findings;
-                    if findings.is_empty() {
-                        let problems = response.problems.into_iter();
-                        findings
-                            .extend(problems.map(|it| Kind::NodeProblem.of_cluster(it).message));
-                    }
-                    reports.findings.extend(findings.into_iter().map(|it| (node, it)));
+                    reports.findings.extend(response.findings.into_iter().map(|it| (node, it)));
                     if node == own {
                         continue;
                     }
@@ -267,7 +255,6 @@ impl Node {
     }
 
     /// Calls the addresses of the members from which no messages arrive.
-    #[doc(hidden)]
     pub async fn probe_silent_addresses(&self) -> AddressProbes {
         let metadata = self.metadata();
         let silent = metadata.nodes.values().filter(|node| !self.is_alive(node.id));
@@ -292,13 +279,11 @@ impl Node {
 
     /// Returns the time after which a new leader has confirmed its followers' progress. A partition
     /// whose problem does not last that long was only changing its leader or its members.
-    #[doc(hidden)]
     pub fn leader_settling_time(&self) -> Duration {
         (Duration::from_millis(self.inner.config.tick_ms) * SETTLING_TICKS).min(SETTLING_TIME_MAX)
     }
 
     /// Whether a node responds, is ready and has disk space.
-    #[doc(hidden)]
     pub async fn accepts_leadership(&self, node: NodeId) -> bool {
         let view = self.shared_view();
         let Some(found) = view.nodes.get(&node) else { return false };
@@ -318,9 +303,6 @@ impl Node {
             Some(self.led_group_members(&request).await)
         } else if !self.is_alive(node) {
             None
-        } else if self.inner.peers.level(node) < feature_level::GET_MEMBERS {
-            // This node is too old to report problems, but any response shows that it is running.
-            self.identify_peer(address).await.ok().map(|_| GetMembersResponse::default())
         } else {
             calls.get_members(address, request).await.ok()
         }

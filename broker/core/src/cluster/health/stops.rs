@@ -77,15 +77,8 @@ impl Node {
         blockers.iter().map(v1::HealthFinding::text).collect()
     }
 
-    /// The former name of [`Node::shutdown_blockers`].
-    #[deprecated(note = "renamed to `shutdown_blockers`")]
-    pub async fn needs_of(&self, node: NodeId) -> Vec<String> {
-        self.shutdown_blockers(node).await
-    }
-
     /// Returns why `nodes`, which the text calls `subject`, cannot be stopped now. Each topic's name
     /// is mapped through `name`.
-    #[doc(hidden)]
     pub async fn stop_blockers(
         &self,
         nodes: &[NodeId],
@@ -136,7 +129,6 @@ impl Node {
     }
 
     /// Returns the notices about the names of racks, which decide what stops together.
-    #[doc(hidden)]
     pub fn rack_notices(&self) -> Vec<v1::HealthFinding> {
         self.cluster_state().rack_name_obstacles().into_iter().map(|it| it.message).collect()
     }

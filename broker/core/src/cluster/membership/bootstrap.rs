@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::join_all;
+use highwater_wire::feature_level;
 use highwater_wire::internal::{
     ConfirmFoundingRequest, Founding, FoundingMember, GetFoundingStateRequest,
     PromiseFoundingRequest,
@@ -26,6 +27,7 @@ use crate::error::BrokerError;
 /// The highest feature level that this version supports. A new cluster starts at the lowest level
 /// among its seeds.
 pub const FEATURE_LEVEL: u32 = 10;
+pub(crate) const FILE_NAME: &str = "founding";
 
 /// Maximum number of members to which a join request is sent, in turn.
 const JOIN_TARGETS_MAX: usize = 8;
@@ -83,6 +85,18 @@ impl ResolvedSeeds {
 /// A seed address and its response.
 type SeedResponse<'a> = (&'a String, PeerState);
 
+/// Fails if a running node is too old to share a cluster with this one.
+pub fn check_version(member: &FoundingMember) -> Result<(), String> {
+    if member.feature_level >= feature_level::MIN {
+        return Ok(());
+    }
+    Err(format!(
+        "the node at {} runs version {}, and only 0.6.0 can run beside this one; upgrade the cluster to \
+         0.6.0 first, or stop all its nodes before you start this version",
+        member.internal_address, member.version
+    ))
+}
+
 impl Bootstrapper {
     /// Queries every seed and takes the next bootstrap step, if any. `new_cluster_id` is used if
     /// this node coordinates and has no earlier attempt to resume.
@@ -96,6 +110,10 @@ impl Bootstrapper {
                 Ok(response) => responses.push((seed, response)),
                 Err(error) => missing.push(error.to_string()),
             }
+        }
+        let mut members = responses.iter().filter_map(|(_, response)| response.member.as_ref());
+        if let Err(why) = members.try_for_each(check_version) {
+            return BootstrapOutcome::Waiting(why);
         }
         if responses.iter().any(|(_, response)| !response.cluster_id.is_empty()) {
             return self.existing_cluster_outcome(&responses);

@@ -168,7 +168,6 @@ impl Node {
     }
 
     /// Returns what [`Self::remove_node`] proposes, after its checks.
-    #[doc(hidden)]
     pub fn removal_command(&self, node_id: NodeId) -> Result<Command, BrokerError> {
         self.shared_member_view()?;
         check_enough_nodes_remain(&self.cluster_state(), node_id)?;
@@ -182,7 +181,6 @@ impl Node {
     }
 
     /// Returns the result of [`Node::in_progress`], with each topic name mapped through `name`.
-    #[doc(hidden)]
     pub fn in_progress_with_names(&self, name: impl Fn(&str) -> String) -> Vec<String> {
         let state = self.cluster_state();
         let changes = state.changes(self.describe_metadata_member_change(&state.metadata), name);

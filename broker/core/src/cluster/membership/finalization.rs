@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::RaiseFeatureLevel;
 use highwater_wire::internal::metadata_command::Command;
 
@@ -18,7 +17,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 impl Node {
     /// Raises the feature level to the one that all nodes support, and returns the levels before
     /// and after. Fails if a node is down or has not been upgraded.
-    #[doc(hidden)]
     pub async fn finalize(&self, validate_only: bool) -> Result<(u32, u32), BrokerError> {
         let from = self.shared_member_view()?.feature_level;
         let node_ids = self.metadata().nodes.keys().copied().collect();
@@ -44,18 +42,13 @@ impl Node {
     }
 
     /// Describes the open rollback window, if any.
-    #[doc(hidden)]
     pub fn rollback_notice(&self) -> Option<String> {
         let level = self.feature_level();
         let remaining_ms = self.inner.rollback_timer.remaining_ms()?;
         (level < self.inner.deps.feature_level).then(|| {
-            let unchecked = match level < feature_level::DIGESTS {
-                true => "; until then, replicas on older nodes are not compared with their leaders",
-                false => "",
-            };
             format!(
                 "the upgrade can still be rolled back: the cluster stays at feature level {level} \
-                 for about {}, or until 'broker-cli cluster finalize'{unchecked}",
+                 for about {}, or until 'broker-cli cluster finalize'",
                 rounded(remaining_ms)
             )
         })
@@ -82,6 +75,10 @@ impl Node {
         let work = async {
             let mut now = clock.monotonic();
             loop {
+                // A recovery by 0.6.0 from an old copy of the metadata lowers the level.
+                if self.is_caught_up() {
+                    super::migration::migrate(&self).await;
+                }
                 self.save_rollback_window().await;
                 tokio::time::sleep(POLL_INTERVAL).await;
                 let before = std::mem::replace(&mut now, clock.monotonic());

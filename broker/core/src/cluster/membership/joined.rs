@@ -23,6 +23,11 @@ impl JoinRecord {
         SavedMessage::open(disk, data_dir.join(FILE_NAME), MAGIC).map(Self)
     }
 
+    /// Returns the cluster's feature level at the time of the join.
+    pub(crate) fn feature_level(&self) -> Option<u32> {
+        Some(self.0.get()?.feature_level)
+    }
+
     /// Returns the cluster's nodes at the time of the join, and the metadata index of that list.
     pub(crate) fn nodes(&self) -> (Vec<NodeImage>, u64) {
         let joined = self.0.get().unwrap_or_default();

@@ -176,7 +176,6 @@ impl Node {
     }
 
     /// Explains why a node is not a member, if it was replaced.
-    #[doc(hidden)]
     pub fn replaced_message(&self, node: NodeId) -> Option<String> {
         let metadata = self.metadata();
         metadata.replaced_nodes.contains_key(&node).then(|| metadata.non_member_message(node))

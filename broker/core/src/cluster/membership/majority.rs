@@ -7,14 +7,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_wire::feature_level;
-use highwater_wire::internal::{
-    GetMembersRequest, GetMembersResponse, GetPartitionsRequest, GroupMember, GroupMembers,
-};
+use highwater_wire::internal::{GetMembersRequest, GetMembersResponse, GroupMember, GroupMembers};
 
 use crate::cluster::metadata::Metadata;
 use crate::cluster::node::Node;
-use crate::cluster::peer::PeerError;
 use crate::cluster::view::PartitionView;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::findings::{Severity, format_list};
@@ -136,12 +132,6 @@ impl Node {
         }
     }
 
-    /// The former name of [`Node::led_group_members`].
-    #[deprecated(note = "renamed to `led_group_members`")]
-    pub async fn members_of_led(&self, request: &GetMembersRequest) -> GetMembersResponse {
-        self.led_group_members(request).await
-    }
-
     /// Builds a leader's report on its group's members.
     fn member_report(&self, leader: &PartitionHandle, metadata: &Metadata) -> GroupMembers {
         let (members, group) = (leader.members(), leader.group());
@@ -161,7 +151,6 @@ impl Node {
 
     /// Returns, for each of `leaders`, the nodes with a voter that is not lost, superseded or on a
     /// stalled disk. With `complete`, only voters known to hold every committed entry are included.
-    #[doc(hidden)]
     pub fn usable_voter_nodes(
         &self,
         leaders: &[PartitionHandle],
@@ -214,7 +203,6 @@ impl Node {
     }
 
     /// Like [`Node::catch_up_with_metadata`], but returns the voters that are behind.
-    #[doc(hidden)]
     pub async fn check_metadata_group(&self) -> Result<MetadataVoters, String> {
         // The request would only time out.
         if self.node_statuses().is_silent_to(self.metadata_leader(), self.id()) {
@@ -261,12 +249,6 @@ impl Node {
         lost_replica_nodes(&self.metadata(), partition)
     }
 
-    /// The former name of [`Node::nodes_with_lost_replicas`].
-    #[deprecated(note = "renamed to `nodes_with_lost_replicas`")]
-    pub fn given_up_on(&self, partition: &PartitionView) -> Vec<NodeId> {
-        self.nodes_with_lost_replicas(partition)
-    }
-
     /// Fetches the members of `groups` from every live node that leads any of them.
     pub(crate) async fn fetch_member_reports(
         &self,
@@ -277,14 +259,10 @@ impl Node {
         let request = &GetMembersRequest { group_ids: groups, ..Default::default() };
         let others = view.nodes.values().filter(|node| node.id != self.id());
         let requests = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
-            let address = &node.internal_address;
-            let response = async {
-                if self.inner.peers.level(node.id) < feature_level::GET_MEMBERS {
-                    return self.members_from_in_sync(request.group_ids.clone(), address).await;
-                }
-                Ok(self.inner.deps.calls.get_members(address, request.clone()).await?.groups)
-            };
-            (node.id, tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok))
+            let response =
+                self.inner.deps.calls.get_members(&node.internal_address, request.clone());
+            let response = tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok);
+            (node.id, response.map(|it| it.groups))
         });
         let (own, responses) = futures::join!(self.led_group_members(request), join_all(requests));
         let mut reports = MemberReports { groups: HashMap::new(), unresponsive: Vec::new() };
@@ -337,41 +315,8 @@ impl Node {
         }
         let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id));
         let address = &leader.ok_or_else(no_leader)?.internal_address;
-        if view.feature_level < feature_level::GET_MEMBERS {
-            let led = self.members_from_in_sync(vec![group], address).await;
-            let members = led.map_err(|error| error.to_string())?.pop();
-            return Ok((members.ok_or_else(no_leader)?, 0));
-        }
         let report = self.inner.deps.calls.get_members(address, request).await;
         single_group_report(report.map_err(|error| error.to_string())?).ok_or_else(no_leader)
-    }
-
-    /// Derives members from the metadata and the in-sync set, for a leader that may not support
-    /// `GetMembers`.
-    async fn members_from_in_sync(
-        &self,
-        group_ids: Vec<GroupId>,
-        leader: &str,
-    ) -> Result<Vec<GroupMembers>, PeerError> {
-        let request = GetPartitionsRequest { group_ids, wants_ends: false };
-        let response = self.inner.deps.calls.get_partitions(leader, request).await?;
-        let metadata = self.metadata();
-        let led = response.groups.into_iter().filter_map(|state| {
-            let (group_id, in_sync) = (state.group_id, state.partition?.in_sync);
-            let replicas = match metadata.topics.partition(group_id) {
-                Some(partition) => partition.replicas.clone(),
-                None => metadata.metadata_target().voters.into_iter().collect(),
-            };
-            let member = |(replica_id, node_id): (ReplicaId, NodeId)| GroupMember {
-                replica_id,
-                node_id,
-                is_voter: true,
-                is_outgoing: false,
-                is_complete: in_sync.contains(&node_id) && self.is_alive(node_id),
-            };
-            Some(GroupMembers { group_id, members: replicas.into_iter().map(member).collect() })
-        });
-        Ok(led.collect())
     }
 }
 

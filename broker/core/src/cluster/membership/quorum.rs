@@ -1,6 +1,5 @@
 //! The metadata leader's report on the replicas of the metadata group.
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::{DescribeQuorumResponse, QuorumReplica};
 
 use crate::cluster::node::Node;
@@ -10,22 +9,16 @@ use crate::replica::ReplicaPosition;
 
 impl Node {
     /// Returns the node that can describe the metadata group: its leader.
-    #[doc(hidden)]
     pub fn quorum_reporter(&self) -> Result<NodeId, BrokerError> {
         let leader = self.metadata_leader();
         if leader == 0 || !self.is_alive(leader) {
             return Err(BrokerError::NotLeader { leader: None });
-        }
-        if leader != self.id() && self.inner.peers.level(leader) < feature_level::DESCRIBE_QUORUM {
-            let what = "describing a metadata group whose leader has not been upgraded";
-            return Err(BrokerError::Unimplemented { what });
         }
         Ok(leader)
     }
 
     /// Handles `NodeService.DescribeQuorum`. Fails unless this node can confirm that it leads the
     /// metadata group.
-    #[doc(hidden)]
     pub async fn describe_led_quorum(&self) -> Result<DescribeQuorumResponse, BrokerError> {
         let leader = self.replica(METADATA_GROUP).ok_or(BrokerError::NotLeader { leader: None })?;
         let progress = leader.confirmed_progress().await?;

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_storage::{Runs, StorageError};
-use highwater_wire::feature_level;
 
 use super::runs::directory_id;
 use crate::cluster::node::Node;
@@ -42,16 +41,11 @@ impl<'a> RunKeeper<'a> {
                 runs.retain_peers(|directory| members.contains(&directory));
             }
             // No peer can remember a single node.
-            if self.may_store() && node.shared_view().nodes.len() > 1 {
+            if node.shared_view().nodes.len() > 1 {
                 self.store().await;
             }
             _ = tokio::time::timeout(STORE_INTERVAL, runs.changed.notified()).await;
         }
-    }
-
-    fn may_store(&self) -> bool {
-        self.node.inner.runs.is_stored()
-            || self.node.metadata().feature_level >= feature_level::RUNS
     }
 
     async fn store(&mut self) {
@@ -74,7 +68,7 @@ impl<'a> RunKeeper<'a> {
     pub(crate) async fn resolve(&mut self) {
         while self.node.inner.runs.has_gone_back() {
             // A second time, another copy is running. The two must not displace each other for ever.
-            if !self.may_store() || self.has_given_up_replicas {
+            if self.has_given_up_replicas {
                 self.exit().await;
                 return std::future::pending().await;
             }

@@ -4,7 +4,7 @@
 //! directory that only moves forward contains every point that it has reported. So if a peer knows
 //! one that the directory lacks, the directory is an older copy.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_storage::{Run, Runs};
 use highwater_wire::internal::RunReport;
@@ -33,8 +33,6 @@ pub(crate) struct RunHistory {
     runs: Mutex<Runs>,
     /// The highest boot counter of a run that peers know and this directory lacks, or 0.
     lost_run: AtomicU64,
-    /// Whether a peer knows of a stored run, which this directory may lack.
-    was_stored: AtomicBool,
     /// This process has taken part in Raft while it lacked runs up to this boot counter.
     voted_without: AtomicU64,
     /// Notified when something should be stored or resolved without delay.
@@ -54,7 +52,6 @@ impl RunHistory {
             directory: directory_id(incarnation),
             runs: Mutex::new(stored),
             lost_run: AtomicU64::new(0),
-            was_stored: AtomicBool::new(false),
             voted_without: AtomicU64::new(0),
             changed: Notify::new(),
         }
@@ -110,7 +107,6 @@ impl RunHistory {
         else {
             return;
         };
-        self.was_stored.fetch_or(run.progress > 0, Ordering::AcqRel);
         let runs = self.runs.lock();
         if lacks(&runs, run) {
             self.lost_run.fetch_max(run.boot_counter, Ordering::AcqRel);
@@ -143,12 +139,6 @@ impl RunHistory {
     /// Whether the replicas are marked, and the cluster has yet to replace them.
     pub(crate) fn is_restored(&self) -> bool {
         self.runs.lock().is_restored
-    }
-
-    /// Whether any run has been stored, which proves the feature level even without metadata.
-    pub(crate) fn is_stored(&self) -> bool {
-        self.was_stored.load(Ordering::Acquire)
-            || self.runs.lock().own.iter().any(|run| run.progress > 0)
     }
 
     /// Records that the cluster has replaced the replicas from before the run `boot_counter`.
@@ -311,7 +301,7 @@ mod tests {
         second.check_counter("another", 2);
         assert!(!second.has_gone_back());
         second.check(&first.report());
-        assert!(second.has_gone_back() && !second.is_stored());
+        assert!(second.has_gone_back());
     }
 
     #[test]

@@ -79,7 +79,7 @@ impl Metadata {
 
 #[cfg(test)]
 mod tests {
-    use highwater_wire::feature_level;
+
     use highwater_wire::internal::edit_access::Edit;
     use highwater_wire::internal::metadata_command::Command;
     use highwater_wire::internal::{self, AddKey, KeyImage, RequestId, RevokeKey, Rules};
@@ -224,7 +224,7 @@ mod tests {
     #[test]
     fn update_that_contradicts_a_concurrent_one_is_rejected() {
         let mut machine = machine();
-        machine.state.feature_level = feature_level::CHECKED_COMMANDS;
+        machine.state.feature_level = crate::cluster::metadata::replay::CHECKED_COMMANDS;
         apply(&mut machine, 6, create("a", "a", &[1]));
         let update = |key: &str, value: &str| {
             let (name, set) = ("a".to_owned(), [(key.to_owned(), value.to_owned())].into());
@@ -245,7 +245,7 @@ mod tests {
             command(Command::UpdateTopic(internal::UpdateTopic { name, id, ..Default::default() }))
         };
         assert_eq!(reason(&mut machine, &update("first")), "", "older nodes ignore the id");
-        machine.state.feature_level = feature_level::CHECKED_COMMANDS;
+        machine.state.feature_level = crate::cluster::metadata::replay::CHECKED_COMMANDS;
         assert_eq!(reason(&mut machine, &update("first")), "UNKNOWN_TOPIC");
         assert_eq!(reason(&mut machine, &update("second")), "");
     }

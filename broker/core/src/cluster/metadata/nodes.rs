@@ -12,6 +12,7 @@ use highwater_wire::internal::{
     ReplaceMetadataReplica, SetReplicationRates,
 };
 
+use super::replay;
 use super::{Metadata, rejected};
 use crate::cluster::planner::{Candidate, VOTERS_MAX, choose_voters};
 use crate::cluster::{NodeId, ReplicaId, ReplicationRates};
@@ -113,7 +114,7 @@ impl Metadata {
     pub(super) fn adopt_feature_level(&mut self, level: u32) {
         let before = self.feature_level;
         self.feature_level = before.max(level);
-        if before < feature_level::LOG_HISTORY && level >= feature_level::LOG_HISTORY {
+        if before < replay::LOG_HISTORY && level >= replay::LOG_HISTORY {
             Arc::make_mut(&mut self.log_history).begin(self.next_producer_id);
             self.epoch_floors.assume_unknown_deletions();
         }
@@ -395,7 +396,7 @@ impl Metadata {
         self.replication_rates.remove_node(id);
         self.balance.forget_node(id);
         // Nodes at a lower level would drop the address, and their snapshots would differ.
-        if self.feature_level >= feature_level::REMOVED_ADDRESSES {
+        if self.feature_level >= replay::REMOVED_ADDRESSES {
             self.removed_addresses.extend(removed.map(|node| (id, node.internal_address)));
         }
     }

@@ -11,6 +11,7 @@ use highwater_wire::feature_level;
 use highwater_wire::internal::{ChangeAccess, MetadataOutcome, RecoverMetadata};
 use highwater_wire::v1::AuthState;
 
+use super::replay;
 use super::{Metadata, rejected};
 use crate::cluster::topic_config::CLEANUP_PAUSED;
 use crate::cluster::view::PartitionView;
@@ -49,13 +50,13 @@ impl Metadata {
             return rejected("INVALID_ARGUMENT", &format!("the id floor {id_floor} is too high"));
         };
         self.id_floor = id_floor;
-        self.feature_level = self.feature_level.max(feature_level::RECOVERY);
+        self.feature_level = self.feature_level.max(replay::RECOVERY);
         self.next_group_id = self.next_group_id.max(id_floor);
         self.next_producer_id = self.next_producer_id.max(producer_id_floor);
         // The lost commands may have deleted topics or recovered partitions.
         Arc::make_mut(&mut self.log_history).begin(self.next_producer_id);
         self.epoch_floors.assume_unknown_deletions();
-        if self.feature_level >= feature_level::DIGESTS {
+        if self.feature_level >= replay::DIGESTS {
             // Discarded metadata may have let clients publish to a topic that this one has deleted.
             // Without its tombstone, nodes set the topic's replicas aside instead of deleting them.
             self.deleted_topic_ids = Default::default();
@@ -157,8 +158,7 @@ mod tests {
 
     #[test]
     fn tombstones_end_with_a_recovery_once_every_node_agrees_on_that() {
-        for (feature_level, left) in [(feature_level::DIGESTS - 1, 1), (feature_level::DIGESTS, 0)]
-        {
+        for (feature_level, left) in [(replay::DIGESTS - 1, 1), (replay::DIGESTS, 0)] {
             let mut machine = machine();
             machine.state.feature_level = feature_level;
             machine.state.deleted_topic_ids.insert("deleted".into(), None);
@@ -176,7 +176,7 @@ mod tests {
         let node = FoundingMember {
             incarnation: name.into(),
             internal_address: name.into(),
-            feature_level: feature_level::RECOVERY,
+            feature_level: replay::RECOVERY,
             ..FoundingMember::default()
         };
         let joined = apply(machine, index + 2, Command::JoinNode(JoinNode { node: Some(node) }));
@@ -215,7 +215,7 @@ mod tests {
         let id_floor = machine.state.id_floor;
         let voters = machine.state.metadata_target().voters;
         assert_eq!(voters.first_key_value(), Some((&id_floor, &3)));
-        assert_eq!((voters.len(), machine.state.feature_level), (5, feature_level::RECOVERY));
+        assert_eq!((voters.len(), machine.state.feature_level), (5, replay::RECOVERY));
         let image = machine.image();
         assert_eq!(apply(&mut machine, 6, command).reason, "");
         assert_eq!(machine.image(), image);

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::DeleteTopic;
 
 use super::Metadata;
+use super::replay;
 
 /// The topic that now has the name of a deleted one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,13 +23,13 @@ impl Metadata {
     }
 
     pub(super) fn record_creation_time(&mut self, name: &str, time_ms: Option<i64>) {
-        if self.feature_level >= feature_level::SUCCESSORS {
+        if self.feature_level >= replay::SUCCESSORS {
             self.topic_creation_times_ms.insert(name.to_owned(), time_ms.unwrap_or_default());
         }
     }
 
     pub(super) fn add_tombstone(&mut self, delete: &DeleteTopic) {
-        let name = (self.feature_level >= feature_level::SUCCESSORS).then(|| delete.name.clone());
+        let name = (self.feature_level >= replay::SUCCESSORS).then(|| delete.name.clone());
         self.deleted_topic_ids.insert(delete.id.clone(), name);
         self.topic_creation_times_ms.remove(&delete.name);
     }
@@ -47,8 +47,7 @@ mod tests {
     #[test]
     fn successor_is_the_topic_that_has_the_name_now() {
         let delete = |id: &str| DeleteTopic { name: "orders".into(), id: id.into() };
-        let mut metadata =
-            Metadata { feature_level: feature_level::SUCCESSORS, ..Metadata::default() };
+        let mut metadata = Metadata { feature_level: replay::SUCCESSORS, ..Metadata::default() };
         metadata.record_creation_time("orders", Some(1));
         metadata.add_tombstone(&delete("first"));
         assert_eq!(metadata.successor_of("first"), None);
@@ -63,7 +62,7 @@ mod tests {
     #[test]
     fn older_feature_level_stores_neither_names_nor_times() {
         let mut metadata =
-            Metadata { feature_level: feature_level::SUCCESSORS - 1, ..Metadata::default() };
+            Metadata { feature_level: replay::SUCCESSORS - 1, ..Metadata::default() };
         metadata.add_tombstone(&DeleteTopic { name: "orders".into(), id: "first".into() });
         metadata.record_creation_time("orders", Some(2));
         let image = metadata.to_image();

@@ -5,13 +5,10 @@
 ///
 /// A row has a call's signature, its gRPC method, the client's function that sends it, and optionally
 /// how long the request lets the other node wait. The last two are resolved in the client.
-///
-/// Add new calls to `optional`, because other crates may implement the trait.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! with_peer_calls {
-    ($generate:ident) => { $generate! {
-        required {
+    ($generate:ident) => {
+        $generate! {
             get_founding_state(internal::GetFoundingStateRequest)
                 -> internal::GetFoundingStateResponse
                 = "NodeService/GetFoundingState", call_any_peer;
@@ -34,12 +31,9 @@ macro_rules! with_peer_calls {
             recover_group(internal::RecoverGroupRequest) -> internal::RecoverGroupResponse
                 = "NodeService/RecoverGroup", call, |_| RECOVERY_MAX;
             get_members(internal::GetMembersRequest) -> internal::GetMembersResponse
-                = "NodeService/GetMembers", call_if_known;
+                = "NodeService/GetMembers", call;
             transfer_group(internal::TransferGroupRequest) -> internal::TransferGroupResponse
                 = "NodeService/TransferGroup", call;
-            forward_produce(v1::ProduceRequest) -> v1::ProduceResponse
-                = "NodeService/ForwardProduce", call_leader,
-                |request| produce_timeout(request.timeout_ms);
             forward_commit_offsets(v1::CommitOffsetsRequest) -> v1::CommitOffsetsResponse
                 = "NodeService/ForwardCommitOffsets", call_leader;
             forward_fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse
@@ -61,13 +55,11 @@ macro_rules! with_peer_calls {
                 = "NodeService/DescribeGroups", call;
             forward_reset_offsets(v1::ResetOffsetsRequest) -> v1::ResetOffsetsResponse
                 = "NodeService/ForwardResetOffsets", call_leader;
-        }
-        optional {
             inspect_set_aside(internal::InspectSetAsideRequest) -> internal::InspectSetAsideResponse
                 = "NodeService/InspectSetAside", call, |_| RECOVERY_MAX;
             get_recovery_claim(internal::GetRecoveryClaimRequest)
                 -> internal::GetRecoveryClaimResponse
-                = "NodeService/GetRecoveryClaim", call_if_known;
+                = "NodeService/GetRecoveryClaim", call;
             describe_quorum(internal::DescribeQuorumRequest) -> internal::DescribeQuorumResponse
                 = "NodeService/DescribeQuorum", call;
             forward_transaction_offsets(internal::ForwardTransactionOffsetsRequest)
@@ -81,9 +73,9 @@ macro_rules! with_peer_calls {
                 |request| millis(request.fetch.as_ref().map_or(0, |it| it.wait_ms_max));
             resolve_partitions(internal::ResolvePartitionsRequest)
                 -> internal::ResolvePartitionsResponse
-                = "CursorNodeService/ResolvePartitions", call_if_known;
+                = "CursorNodeService/ResolvePartitions", call;
             read_partitions(internal::ReadPartitionsRequest) -> internal::ReadPartitionsResponse
-                = "CursorNodeService/ReadPartitions", call_if_known,
+                = "CursorNodeService/ReadPartitions", call,
                 |request| millis(request.wait_ms_max);
             call_mirror(internal::CallMirrorRequest) -> internal::CallMirrorResponse
                 = "MirrorNodeService/Call", call_leader, |request| millis(request.wait_ms);
@@ -100,9 +92,6 @@ macro_rules! with_peer_calls {
                 = "NodeService/ListPendingOffsets", call;
             forward_find_epoch(v1::FindEpochRequest) -> v1::FindEpochResponse
                 = "NodeService/ForwardFindEpoch", call_leader;
-            forward_conditional_produce(v1::ConditionalProduceRequest) -> v1::ProduceResponse
-                = "NodeService/ForwardConditionalProduce", call_leader,
-                |request| produce_timeout(request.request.as_ref().map_or(0, |it| it.timeout_ms));
             forward_batches(internal::ForwardBatchesRequest) -> internal::ForwardBatchesResponse
                 = "ProduceNodeService/ForwardBatches", call_on_link,
                 |request| produce_timeout(request.requests.first().map_or(0, |it| it.timeout_ms));
@@ -129,5 +118,5 @@ macro_rules! with_peer_calls {
             forward_delete_group(v1::GroupServiceDeleteRequest) -> v1::GroupServiceDeleteResponse
                 = "NodeService/ForwardDeleteGroup", call_leader;
         }
-    } };
+    };
 }

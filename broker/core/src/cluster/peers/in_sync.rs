@@ -85,7 +85,6 @@ impl ReplicaStates {
 }
 
 impl Node {
-    #[doc(hidden)]
     pub fn replica_states(&self) -> ReplicaStates {
         ReplicaStates {
             metadata: self.metadata(),
@@ -104,14 +103,12 @@ impl Node {
 
     /// Whether a node is alive, and its stream has not broken. This detects a stopped process at
     /// once, whereas [`Node::is_alive`] waits for a timeout.
-    #[doc(hidden)]
     pub fn is_connected(&self, node: NodeId) -> bool {
         self.is_alive(node) && !self.inner.peers.is_disconnected(node)
     }
 
     /// Whether a majority of the metadata's voters has been connected for `time`. After a recovery,
     /// those can be a minority of the nodes.
-    #[doc(hidden)]
     pub fn has_reached_majority_for(&self, time: Duration) -> bool {
         let Some(members) = self.replica(METADATA_GROUP).map(|it| it.members()) else {
             return false;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::NodeStatus;
 
 use super::statuses::NodeStatuses;
@@ -12,15 +11,11 @@ use crate::cluster::node::Node;
 impl Node {
     /// Returns the peers to or from which no messages arrive, each with the nodes that report a
     /// direct link to both. A dead peer has no such nodes.
-    #[doc(hidden)]
     pub fn silent_links(&self) -> BTreeMap<NodeId, Vec<NodeId>> {
-        let mut links = self.node_statuses().silent_links();
-        links.retain(|peer, _| self.feature_level_of(*peer) >= feature_level::RELAY);
-        links
+        self.node_statuses().silent_links()
     }
 
     /// Whether a node is alive, and has not reported that it receives nothing from this one.
-    #[doc(hidden)]
     pub fn reaches(&self, node: NodeId) -> bool {
         self.is_alive(node)
             && !self.received_status(node).is_some_and(|it| is_silent(&it, self.id()))

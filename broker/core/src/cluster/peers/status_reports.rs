@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_storage::StorageError;
-use highwater_wire::feature_level;
 use highwater_wire::internal::{NodeStatus, PeerBatch, SilentPeer};
 
 use super::pauses::Pauses;
@@ -42,7 +41,6 @@ impl Node {
     }
 
     /// Whether a node's disk has stalled, so that its replicas can confirm no new entry.
-    #[doc(hidden)]
     pub fn is_disk_stalled(&self, node: NodeId) -> bool {
         let board = &self.inner.statuses;
         match node == self.id() {
@@ -58,19 +56,18 @@ impl Node {
         self.is_alive(node) && !is_full && !self.is_disk_stalled(node)
     }
 
-    /// Returns a node's limit on moves, of which 0 means none. An older node gets this node's.
+    /// Returns a node's limit on moves, of which 0 means none.
     pub(crate) fn move_bytes_per_s(&self, node: NodeId) -> u64 {
         let reported = self.inner.statuses.received.lock().get(&node).map(|it| it.move_bytes_per_s);
         match reported {
             Some(rate) => rate,
             // The lowest limit, until its first status arrives.
-            None if node != self.id() && self.feature_level_of(node) >= feature_level::BALANCE => 1,
+            None if node != self.id() => 1,
             None => self.inner.balance_policy.move_bytes_per_s,
         }
     }
 
     /// Records that a client has connected to a Kafka listener, which every leader then needs.
-    #[doc(hidden)]
     pub fn record_listener_use(&self, listener: &str) {
         let mut used = self.inner.statuses.used_listeners.lock();
         if !used.contains(listener) {
@@ -79,7 +76,6 @@ impl Node {
     }
 
     /// Records whether this node's settings keep it from using the cluster's object store.
-    #[doc(hidden)]
     pub fn set_lacks_store(&self, lacks_store: bool) {
         self.inner.statuses.lacks_store.store(lacks_store, Ordering::Relaxed);
     }

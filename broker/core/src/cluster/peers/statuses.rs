@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::{NodeStatus, SilentPeer};
 
 use crate::cluster::metadata::Metadata;
@@ -298,17 +297,14 @@ impl NodeStatuses {
 
     /// Describes every member for the planner.
     pub(crate) fn facts(&self, metadata: &Metadata, now_ms: i64) -> Vec<NodeFacts> {
-        let (listeners, is_reporting) =
-            (self.needed_listeners(metadata), metadata.feature_level >= feature_level::BALANCE);
+        let listeners = self.needed_listeners(metadata);
         let has_store = metadata.tiering.topics().next().is_some()
             && self.by_node.values().any(|status| !status.lacks_store);
         let facts = metadata.nodes.values().map(|node| {
             let status = self.by_node.get(&node.id);
-            // An older release reports no boot counter. It may gain its listener only by the upgrade,
-            // which its unfitness would then hold up.
-            let is_current = status.is_some_and(|it| it.boot_counter > 0);
-            let is_missing =
-                |name: &&&String| is_current && node.listeners.iter().all(|it| it.name != ***name);
+            let is_missing = |name: &&&String| {
+                status.is_some() && node.listeners.iter().all(|it| it.name != ***name)
+            };
             let disk = status.filter(|it| it.disk_capacity_bytes > 0).map(|it| Disk {
                 capacity_bytes: it.disk_capacity_bytes,
                 free_bytes: it.disk_free_bytes,
@@ -321,7 +317,7 @@ impl NodeStatuses {
                 is_stopping: status.is_some_and(|it| it.is_stopping),
                 is_in_maintenance: metadata.balance.maintenance_until_ms(node.id, now_ms).is_some(),
                 is_impaired: status.is_some_and(|it| it.is_disk_full || it.is_disk_stalled),
-                is_unmeasured: status.is_none() && is_reporting,
+                is_unmeasured: status.is_none(),
                 has_unknown_space: status.is_some() && disk.is_none(),
                 cannot_create_replicas: status.is_some_and(|it| it.cannot_create_replicas),
                 missing_listener: listeners.iter().find(is_missing).map(|name| (*name).clone()),

@@ -4,14 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt, TryStreamExt, stream};
-use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{ReassignPartitions, SetMaintenance};
 use highwater_wire::v1::{self, MoveReason};
 
 use super::moves::{Balancer, Move};
-use super::replication::{CONCURRENT_PROPOSALS_MAX, ReplicaSet};
+use super::replication::ReplicaSet;
 use super::report::{BalanceReport, CachedReport};
 use crate::cluster::metadata::balance::is_for_balance;
 use crate::cluster::node::Node;
@@ -22,8 +20,6 @@ use crate::findings::Kind;
 
 /// Maximum number of moves that one rebalance starts. A later one continues with the rest.
 const MOVES_PER_CALL_MAX: usize = 10_000;
-/// The same below feature level 8, where each move takes a command.
-const SINGLE_MOVES_PER_CALL_MAX: usize = 1_000;
 /// A forgotten maintenance must end some day, because a dead node is not replaced during it.
 const MAINTENANCE_MAX: Duration = Duration::from_secs(30 * 86_400);
 /// A report is reused for this many times as long as it took, which bounds the cost of polling.
@@ -46,7 +42,6 @@ pub struct PlannedMove {
 
 impl Node {
     /// Surveys the nodes, and plans as the controller would with balancing on.
-    #[doc(hidden)]
     pub async fn balance_report(&self) -> Result<Arc<BalanceReport>, BrokerError> {
         self.shared_member_view()?;
         let state = self.cluster_state();
@@ -90,11 +85,7 @@ impl Node {
         let metadata = Arc::clone(&state.metadata);
         let plan = move || state.plan(&BTreeSet::new(), Some(Balancer::Operator)).moves;
         let moves = self.run_blocking(plan).await;
-        let count = match metadata.feature_level >= feature_level::BALANCE {
-            _ if !execute => 0,
-            true => MOVES_PER_CALL_MAX,
-            false => SINGLE_MOVES_PER_CALL_MAX,
-        };
+        let count = if execute { MOVES_PER_CALL_MAX } else { 0 };
         let started = self.start_moves(&moves[..moves.len().min(count)]).await?;
         let planned = moves.into_iter().filter_map(|Move { group, from, to, .. }| {
             let (topic, partition, _) = metadata.topics.locate(group)?;
@@ -109,20 +100,11 @@ impl Node {
         if moves.is_empty() {
             return Ok(0);
         }
-        let commands = moves.iter().map(Move::to_command);
-        let commands: Vec<Command> = match self.metadata().feature_level >= feature_level::BALANCE {
-            true => {
-                vec![Command::ReassignPartitions(ReassignPartitions { moves: commands.collect() })]
-            }
-            false => commands.map(Command::ReassignPartition).collect(),
-        };
-        let proposals = stream::iter(commands).map(|change| async move {
-            match self.propose_command(command(change)).await {
-                Ok(_) | Err(BrokerError::InvalidArgument { .. }) => Ok(()),
-                Err(error) => Err(error),
-            }
-        });
-        proposals.buffer_unordered(CONCURRENT_PROPOSALS_MAX).try_collect::<()>().await?;
+        let change = ReassignPartitions { moves: moves.iter().map(Move::to_command).collect() };
+        match self.propose_command(command(Command::ReassignPartitions(change))).await {
+            Ok(_) | Err(BrokerError::InvalidArgument { .. }) => {}
+            Err(error) => return Err(error),
+        }
         let metadata = self.metadata();
         let has_started = |it: &&Move| {
             let partition = metadata.topics.partition(it.group);
@@ -133,7 +115,6 @@ impl Node {
 
     /// Returns the partitions that are moving for balance, or to a user's nodes, to where they were.
     /// That is safe at any stage, because it is a move like any other.
-    #[doc(hidden)]
     pub async fn cancel_moves(&self) -> Result<v1::CancelMovesResponse, BrokerError> {
         self.shared_member_view()?;
         self.confirm_metadata().await?;
@@ -145,7 +126,6 @@ impl Node {
             .reason()
         {
             MoveReason::Assignment => true,
-            MoveReason::Unspecified => state.metadata.feature_level < feature_level::BALANCE,
             reason => is_for_balance(reason),
         };
         let can_return = |set: &ReplicaSet| {
@@ -172,14 +152,12 @@ impl Node {
     }
 
     /// Turns automatic balancing and the replacement of dead nodes on or off.
-    #[doc(hidden)]
     pub async fn set_balancing(&self, is_on: bool) -> Result<(), BrokerError> {
         self.shared_member_view()?;
         self.propose_command(command(Command::SetBalancing(is_on))).await.map(drop)
     }
 
     /// Starts a node's maintenance, or ends it with a `duration_ms` of 0. Returns when it ends.
-    #[doc(hidden)]
     pub async fn set_maintenance(
         &self,
         node_id: NodeId,
@@ -199,7 +177,6 @@ impl Node {
     }
 
     /// Returns each node's vote, disk and maintenance.
-    #[doc(hidden)]
     pub fn node_conditions(&self) -> Vec<v1::NodeCondition> {
         let state = self.cluster_state();
         let members = self.replica(METADATA_GROUP).map(|it| it.members()).unwrap_or_default();

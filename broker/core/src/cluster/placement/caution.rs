@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use highwater_wire::feature_level;
 use highwater_wire::v1::MoveReason;
 
 use super::stalls::STALLED_AFTER;
@@ -101,10 +100,7 @@ impl ClusterState {
 
     /// Whether a node should stop being a member, once it has no vote and is down.
     pub(crate) fn is_obsolete(&self, node: &NodeFacts) -> bool {
-        self.metadata.feature_level >= feature_level::REPLACED
-            && self.metadata.balance.is_on
-            && !node.is_leaving
-            && self.is_vacated(node)
+        self.metadata.balance.is_on && !node.is_leaving && self.is_vacated(node)
     }
 
     pub(crate) fn wide_outage(&self) -> Option<WideOutage> {
@@ -213,9 +209,6 @@ impl ClusterState {
     /// Returns the voters that the metadata group should have, if they are not its target yet.
     /// `awaited` are the replicas for which its change to that target waits.
     pub(crate) fn better_voters(&self, awaited: &[ReplicaId]) -> Option<BTreeSet<NodeId>> {
-        if self.metadata.feature_level < feature_level::BALANCE {
-            return None;
-        }
         let current: BTreeSet<NodeId> = self.metadata.metadata_voters().collect();
         let candidates = self.metadata.nodes_by_age().filter_map(|image| {
             let node = self.node(image.id).filter(|node| !node.is_leaving)?;

@@ -127,7 +127,6 @@ impl Metadata {
 
 impl Node {
     /// Returns the topics with replicas that are not assigned to a node yet, sorted by name.
-    #[doc(hidden)]
     pub fn topics_missing_replicas(&self) -> Vec<TopicShortfall> {
         self.metadata().topic_shortfalls(self.inner.default_replicas)
     }

@@ -20,8 +20,7 @@ pub(crate) struct Loads {
     copied: HashMap<(GroupId, NodeId), u64>,
     /// The total size of each node's replicas.
     totals: HashMap<NodeId, u64>,
-    /// Whether a partition that no node has reported has an unknown size. If not, it counts as
-    /// empty, as it must while nodes of older releases report nothing.
+    /// Whether a partition that no node has reported has an unknown size. If not, it counts as empty.
     pub(crate) is_complete: bool,
 }
 

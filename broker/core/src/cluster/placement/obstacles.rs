@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_wire::feature_level;
-
 use super::caution::{Pause, Wait, WideOutage};
 use super::moves::{Balancer, Plan, Stuck};
 use super::throttle::kafka::lowest_kafka_rate;
@@ -182,8 +180,6 @@ impl ClusterState {
         let automatic = || plan.moves.iter().filter(|it| is_automatic(it.cause));
         let replicas: usize = automatic().map(|it| it.added.len()).sum();
         let leaders = automatic().filter(|it| it.from.first() != it.to.first()).count();
-        let is_upgrading = self.metadata.feature_level < feature_level::BALANCE;
-        let first = if is_upgrading { "after the upgrade is finalized, " } else { "" };
         let absent = match self.pause() {
             Some(Pause::NodeDown(node)) => Some(format!("node {node} is down")),
             Some(Pause::Maintenance(node)) => Some(format!("node {node} is drained")),
@@ -206,11 +202,10 @@ impl ClusterState {
             true => Kind::BalancingOff,
             false => absent.map(|_| Kind::BalancingWaits)?,
         };
-        let finalize = is_upgrading.then_some(Step::Run("cluster finalize"));
         let finding = kind
             .of_cluster("automatic balancing is off")
-            .advise(format!("{first}'broker-cli cluster balance on' {effect}"));
-        Some(finding.remedy(finalize.into_iter().chain([Step::Run("cluster balance on")])))
+            .advise(format!("'broker-cli cluster balance on' {effect}"));
+        Some(finding.remedy([Step::Run("cluster balance on")]))
     }
 
     /// A throttle that Kafka's tool has set stays until an operator removes it.

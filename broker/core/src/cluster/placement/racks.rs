@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_wire::feature_level;
-
 use super::ClusterState;
 use super::moves::Plan;
 use crate::cluster::NodeId;
@@ -97,15 +95,7 @@ impl ClusterState {
             };
             Kind::RackMajority.of_cluster(cause).advise(advice).in_topics(topics)
         });
-        let voters: Vec<NodeId> = self.metadata.metadata_voters().collect();
-        let has_old_voters =
-            self.metadata.feature_level < feature_level::BALANCE && self.has_rack_majority(&voters);
-        let votes = has_old_voters.then(|| {
-            let cause =
-                "one rack has most of the metadata group's voters, and the cluster stops if it fails";
-            Kind::RackMajority.of_cluster(cause).advise("the votes move once the upgrade is finalized")
-        });
-        votes.into_iter().chain(partitions).collect()
+        partitions.collect()
     }
 }
 

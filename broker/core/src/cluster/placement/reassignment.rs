@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{FinishReassignment, ReassignPartition};
 use highwater_wire::v1::MoveReason;
@@ -228,7 +227,6 @@ impl Node {
     }
 
     /// Returns what [`Self::reassign_partition`] proposes, after its checks.
-    #[doc(hidden)]
     pub async fn reassignment_command(
         &self,
         topic: &str,
@@ -365,8 +363,7 @@ impl Node {
         }
         let state = self.survey_all_nodes(vec![partition.group]).await?;
         // Without a leader nothing is copied, and a move may be the way to a recovery.
-        if state.metadata.feature_level >= feature_level::BALANCE
-            && !state.loads.is_reported(partition.group)
+        if !state.loads.is_reported(partition.group)
             && self.has_confirmed_leader(partition.group).await
         {
             return Err(BrokerError::NotReady {

@@ -71,7 +71,6 @@ pub enum ReassignError {
 impl Node {
     /// Returns the number of replicas to place for a Kafka client. Two replicas survive the loss of
     /// a node in Kafka; in Raft that takes three. `is_exact` is `kafka.exact_replicas`.
-    #[doc(hidden)]
     pub fn replicas_for_kafka(&self, requested: usize, is_exact: bool) -> usize {
         match requested {
             2 if !is_exact && self.metadata().active_nodes().count() >= FAULT_TOLERANT_REPLICAS => {
@@ -83,7 +82,6 @@ impl Node {
 
     /// Reassigns a partition for a Kafka client. As in Kafka, a new replica may be on a node that
     /// is down; the move then waits for it.
-    #[doc(hidden)]
     pub async fn assign_partition(
         &self,
         topic: &TopicView,
@@ -122,7 +120,6 @@ impl Node {
     }
 
     /// Checks that `nodes` can hold the replicas of one partition.
-    #[doc(hidden)]
     pub fn check_assignment(&self, nodes: &[NodeId]) -> Result<(), String> {
         if nodes.is_empty() {
             return Err("a partition needs at least one replica".to_owned());
@@ -141,7 +138,6 @@ impl Node {
     }
 
     /// Returns a partition to the nodes that it had before its reassignment.
-    #[doc(hidden)]
     pub async fn cancel_reassignment(
         &self,
         partition: &PartitionView,
@@ -156,7 +152,6 @@ impl Node {
 
     /// Gives every partition of a topic `factor` replicas, and returns how many partitions that
     /// changes. Returns once the targets are committed, before data has moved.
-    #[doc(hidden)]
     pub async fn set_replication_factor(
         &self,
         name: &str,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_wire::feature_level;
 use highwater_wire::internal::{GetMembersRequest, GetMembersResponse, ReplicaLoad};
 
 use super::loads::{Loads, Traffic};
@@ -46,8 +45,7 @@ impl Node {
             // The response of a node that is only just connecting brings its first status.
             node == self.id()
                 || ((self.is_connected(node) || !statuses.by_node.contains_key(&node))
-                    && statuses.reaches(node)
-                    && self.feature_level_of(node) >= feature_level::BALANCE)
+                    && statuses.reaches(node))
         };
         let requests =
             view.nodes.values().filter(|node| is_asked(node.id)).map(|node| async move {
@@ -76,7 +74,7 @@ impl Node {
                 self.inner.statuses.record(node, status);
             }
         }
-        loads.is_complete = is_complete && metadata.feature_level >= feature_level::BALANCE;
+        loads.is_complete = is_complete;
         let loads = Arc::new(loads);
         if is_complete {
             *self.inner.surveys.last.lock() = Arc::clone(&loads);

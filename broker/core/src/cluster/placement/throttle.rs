@@ -12,7 +12,6 @@ mod shaper;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{PeerBatch, SetReplicationRates};
 
@@ -36,21 +35,15 @@ const PLAN_INTERVAL_PER_MOVE: Duration = Duration::from_millis(1);
 
 impl Node {
     /// Returns the rates of all nodes.
-    #[doc(hidden)]
     pub fn replication_rates(&self) -> ReplicationRates {
         self.metadata().replication_rates.clone()
     }
 
     /// Changes the rates of a node, or the defaults of all nodes.
-    #[doc(hidden)]
     pub async fn set_replication_rates(
         &self,
         change: SetReplicationRates,
     ) -> Result<(), BrokerError> {
-        // Kafka's tool clears the rates after every reassignment, also during an upgrade.
-        if change.set.is_empty() && self.metadata().feature_level < feature_level::THROTTLE {
-            return Ok(());
-        }
         self.propose_command(command(Command::SetReplicationRates(change))).await.map(drop)
     }
 

@@ -18,10 +18,7 @@ use crate::cluster::metadata::REQUEST_EXPIRED;
 use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
 use crate::cluster::settings::cluster_config::ClusterConfig;
-use crate::cluster::settings::group_config;
 use crate::cluster::settings::names::check_topic_name;
-use crate::cluster::settings::queue_settings::QueueSettings;
-use crate::cluster::settings::topic_patterns::has_exclusion;
 use crate::cluster::view::TopicView;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::{
@@ -36,7 +33,6 @@ const ANNOUNCEMENT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Node {
     /// Returns a handle whose metadata commands are applied only while `authorization` holds.
-    #[doc(hidden)]
     pub fn authorized_by(&self, authorization: Option<Authorization>) -> Self {
         Self { inner: Arc::clone(&self.inner), authorization: authorization.map(Arc::new) }
     }
@@ -44,9 +40,6 @@ impl Node {
     /// Adds the preconditions that the state machine checks before applying the command.
     pub(super) fn add_checks(&self, command: &mut MetadataCommand) {
         let metadata = self.metadata();
-        if metadata.feature_level < feature_level::CHECKED_COMMANDS {
-            return;
-        }
         if let Some(authorization) = &self.authorization {
             command.authorization = Some(Authorization::clone(authorization));
         }
@@ -93,13 +86,12 @@ impl Node {
 
     /// Proposes a command through the metadata leader, and waits until this node has applied it. A
     /// rejection by the state machine becomes the matching [`BrokerError`].
-    #[doc(hidden)]
     pub async fn propose_command(
         &self,
         mut command: MetadataCommand,
     ) -> Result<MetadataOutcome, BrokerError> {
         let cluster_level = self.metadata().feature_level;
-        check_level(&command, needed_level, cluster_level)?;
+        check_level(&command, cluster_level)?;
         self.add_checks(&mut command);
         let mut retries = self.retries(RetryMode::IdempotentWrite("the metadata leader"), None);
         let attempt = || async {
@@ -147,7 +139,6 @@ impl Node {
     /// Proposes a command without forwarding it, for `NodeService.ProposeMetadata`. Fails with
     /// `NotLeader` unless this node is the metadata leader. The outcome may be a rejection by the
     /// state machine.
-    #[doc(hidden)]
     pub async fn propose_command_here(
         &self,
         mut command: MetadataCommand,
@@ -159,9 +150,7 @@ impl Node {
         if self.has_abandoned_metadata() && !is_recovery {
             return Err(BrokerError::NotReady { why: "the metadata is being recovered".into() });
         }
-        if self.metadata().feature_level >= feature_level::TIERING {
-            command.time_ms = Some(self.inner.deps.clock.wall_ms());
-        }
+        command.time_ms = Some(self.inner.deps.clock.wall_ms());
         let outcome = replica.command(command.encode_to_vec().into()).await?;
         MetadataOutcome::decode(outcome).map_err(|error| BrokerError::Internal(error.to_string()))
     }
@@ -188,7 +177,6 @@ impl Node {
     /// Creates a topic and waits until its partitions have leaders. A `replication_factor` of 0
     /// selects the default. `assignment` has each partition's first nodes, or is empty. The caller
     /// must have validated `config`.
-    #[doc(hidden)]
     pub async fn create_assigned_topic(
         &self,
         name: &str,
@@ -203,7 +191,6 @@ impl Node {
 
     /// Creates a topic on first use, with the default settings. Fails with `UnknownTopic` after
     /// [`Self::reject_topic`], or if a mirror would copy a topic of this name.
-    #[doc(hidden)]
     pub async fn auto_create_topic(
         &self,
         name: &str,
@@ -220,7 +207,6 @@ impl Node {
     }
 
     /// Prevents a topic from being created on first use, until it has been created explicitly.
-    #[doc(hidden)]
     pub async fn reject_topic(&self, name: &str) -> Result<(), BrokerError> {
         let reject = internal::RejectTopic { name: name.to_owned() };
         self.propose_command(command(Command::RejectTopic(reject))).await.map(drop)
@@ -262,7 +248,6 @@ impl Node {
     }
 
     /// Validates a new topic and returns its replication factor. 0 selects the default.
-    #[doc(hidden)]
     pub fn check_new_topic(
         &self,
         name: &str,
@@ -297,7 +282,6 @@ impl Node {
 
     /// Grows a topic to `partitions` partitions and waits until they have leaders. `assignment` has
     /// each new partition's first nodes, or is empty.
-    #[doc(hidden)]
     pub async fn add_assigned_partitions(
         &self,
         name: &str,
@@ -389,7 +373,6 @@ impl Node {
     }
 
     /// Fails if the cluster cannot have `added` more partitions.
-    #[doc(hidden)]
     pub fn check_partitions_limit(&self, added: u32) -> Result<(), BrokerError> {
         let limit = self.inner.config.partitions_max;
         let total = self.metadata().topics.partition_count() as u64 + u64::from(added);
@@ -420,13 +403,11 @@ impl Node {
     }
 
     /// Whether a producer may have written to a log of `topic` that was since deleted or truncated.
-    #[doc(hidden)]
     pub fn may_have_lost_producer(&self, topic: &str, producer_id: i64) -> bool {
         self.metadata().may_have_lost_producer(topic, producer_id)
     }
 
     /// Returns the cluster-wide settings that Kafka's tools can change.
-    #[doc(hidden)]
     pub fn cluster_config(&self) -> ClusterConfig {
         self.metadata().cluster_config.clone()
     }
@@ -440,13 +421,13 @@ impl Node {
         end_offset: u64,
         gaps: Vec<highwater_wire::v1::LostOffsets>,
     ) -> Result<(), BrokerError> {
-        let (gaps, has_all_gaps) = match self.metadata().feature_level {
-            ..feature_level::LOG_HISTORY => return Ok(()),
-            feature_level::LOG_HISTORY..feature_level::DIGESTS => (Vec::new(), false),
-            feature_level::DIGESTS.. => (gaps, true),
+        let record = internal::RecordRecovery {
+            group_id,
+            leader_epoch,
+            end_offset,
+            gaps,
+            has_all_gaps: true,
         };
-        let record =
-            internal::RecordRecovery { group_id, leader_epoch, end_offset, gaps, has_all_gaps };
         self.propose_command(command(Command::RecordRecovery(record))).await.map(drop)
     }
 
@@ -478,52 +459,11 @@ pub fn check_partitions(topic: &TopicView, requested: u32) -> Result<u32, Broker
 
 /// Returns the cluster feature level at which all nodes understand a command. A new command, or a
 /// new field that a state machine must not ignore, requires a new level.
-pub(super) fn needed_level(command: &Command) -> u32 {
+fn needed_level(command: &Command) -> u32 {
     match command {
-        Command::NodeStarted(started) if started.is_restored => feature_level::RUNS,
         Command::CreateTopic(it) if it.follows_default_replicas => feature_level::DEFAULT_REPLICAS,
         Command::ConfirmReplicas(_) => feature_level::DEFAULT_REPLICAS,
         Command::RecordCopiedGap(_) => feature_level::COPIED_GAPS,
-        Command::CreateTopic(_)
-        | Command::UpdateTopic(_)
-        | Command::DeleteTopic(_)
-        | Command::NodeStarted(_)
-        | Command::LeaseProducerIds(_)
-        | Command::ReassignPartition(_)
-        | Command::FinishReassignment(_)
-        | Command::JoinNode(_)
-        | Command::AdmitNode(_)
-        | Command::DrainNode(_)
-        | Command::RetireNode(_)
-        | Command::AddPartitions(_)
-        | Command::RaiseFeatureLevel(_) => 1,
-        // This command raises the level itself, because it cannot wait for the lost nodes.
-        Command::RecoverMetadata(_) => 1,
-        Command::GrantLease(_) | Command::EndLeases(_) => 2,
-        Command::ReplaceMetadataReplica(_) => 3,
-        Command::ChangeAccess(_) => 4,
-        Command::ForgetTopics(_) => 5,
-        Command::SetBalancing(_)
-        | Command::SetVoters(_)
-        | Command::SetMaintenance(_)
-        | Command::ReassignPartitions(_) => feature_level::BALANCE,
-        Command::MarkReplaced(_) => feature_level::REPLACED,
-        Command::SetReplicationRates(_) => feature_level::THROTTLE,
-        Command::SetGroupConfig(change) => group_config::needed_level(change),
-        Command::SetClusterConfig(_) => feature_level::CLUSTER_CONFIG,
-        Command::RecordRecovery(record) if record.has_all_gaps => feature_level::DIGESTS,
-        Command::RecordRecovery(_) => feature_level::LOG_HISTORY,
-        Command::EditAccess(_) => feature_level::CHECKED_COMMANDS,
-        Command::RejectTopic(_) => feature_level::REJECTED_TOPICS,
-        Command::CreateMirror(it) if has_exclusion(&it.patterns) => feature_level::EXCLUSIONS,
-        Command::ChangeMirror(internal::ChangeMirror {
-            change: Some(internal::change_mirror::Change::SetPatterns(it)),
-            ..
-        }) if has_exclusion(&it.patterns) => feature_level::EXCLUSIONS,
-        Command::ChangeMirror(change) => super::mirror_commands::needed_level(change),
-        Command::CreateMirror(_) | Command::FailMirroredTopic(_) => feature_level::MIRRORS,
-        Command::RecordRemoteUrl(_) | Command::ForgetRemoteTopic(_) => feature_level::TIERING,
-        Command::ChangeRemoteOwnership(_) => feature_level::OWNERSHIP,
         Command::CreateQueue(it) if it.kept_filters.iter().any(|it| it.discards) => {
             feature_level::SAFE_QUEUES
         }
@@ -531,31 +471,51 @@ pub(super) fn needed_level(command: &Command) -> u32 {
             kept: Some(internal::update_queue::Kept::Replace(list)),
             ..
         }) if list.filters.iter().any(|it| it.discards) => feature_level::SAFE_QUEUES,
-        Command::CreateQueue(it) if !it.kept_filters.is_empty() => feature_level::KEPT_FILTERS,
-        Command::UpdateQueue(it) if it.kept.is_some() => feature_level::KEPT_FILTERS,
-        Command::CreateQueue(it) if it.settings.contains_key(QueueSettings::FILTER) => {
-            feature_level::FILTERS
-        }
-        Command::UpdateQueue(it)
-            if it.set.keys().chain(&it.unset).any(|key| key == QueueSettings::FILTER) =>
-        {
-            feature_level::FILTERS
-        }
-        Command::CreateQueue(_) | Command::UpdateQueue(_) | Command::DeleteQueue(_) => {
-            feature_level::QUEUES
-        }
+        // A cluster needs these to reach the minimum level.
+        Command::NodeStarted(_) | Command::RaiseFeatureLevel(_) | Command::RecoverMetadata(_) => 0,
+        Command::AddPartitions(_)
+        | Command::AdmitNode(_)
+        | Command::ChangeAccess(_)
+        | Command::ChangeMirror(_)
+        | Command::ChangeRemoteOwnership(_)
+        | Command::CreateMirror(_)
+        | Command::CreateQueue(_)
+        | Command::CreateTopic(_)
+        | Command::DeleteQueue(_)
+        | Command::DeleteTopic(_)
+        | Command::DrainNode(_)
+        | Command::EditAccess(_)
+        | Command::EndLeases(_)
+        | Command::FailMirroredTopic(_)
+        | Command::FinishReassignment(_)
+        | Command::ForgetRemoteTopic(_)
+        | Command::ForgetTopics(_)
+        | Command::GrantLease(_)
+        | Command::JoinNode(_)
+        | Command::LeaseProducerIds(_)
+        | Command::MarkReplaced(_)
+        | Command::ReassignPartition(_)
+        | Command::ReassignPartitions(_)
+        | Command::RecordRecovery(_)
+        | Command::RecordRemoteUrl(_)
+        | Command::RejectTopic(_)
+        | Command::ReplaceMetadataReplica(_)
+        | Command::RetireNode(_)
+        | Command::SetBalancing(_)
+        | Command::SetClusterConfig(_)
+        | Command::SetGroupConfig(_)
+        | Command::SetMaintenance(_)
+        | Command::SetReplicationRates(_)
+        | Command::SetVoters(_)
+        | Command::UpdateQueue(_)
+        | Command::UpdateTopic(_) => feature_level::MIN,
     }
 }
 
-/// Fails if the command needs a higher feature level than `cluster`. A level of 0 (no metadata yet)
-/// is treated as 1.
-pub(super) fn check_level(
-    command: &MetadataCommand,
-    needed: fn(&Command) -> u32,
-    cluster: u32,
-) -> Result<(), BrokerError> {
-    let needed = command.command.as_ref().map_or(0, needed);
-    check_feature_level("this operation", needed, cluster.max(1))
+/// Fails if the command needs a higher feature level than `cluster`.
+pub(super) fn check_level(command: &MetadataCommand, cluster: u32) -> Result<(), BrokerError> {
+    let needed = command.command.as_ref().map_or(0, needed_level);
+    check_feature_level("this operation", needed, cluster)
 }
 
 /// Wraps a command in the current envelope version.
@@ -580,8 +540,7 @@ pub(super) fn outcome_to_result(
     if let Some(kind) = MirrorErrorKind::from_reason(&outcome.reason) {
         return Err(kind.error(outcome.message));
     }
-    let argument = Argument::from_code(&outcome.reason);
-    if let Some(kind) = argument.or_else(|| Argument::from_released_field(&outcome.field)) {
+    if let Some(kind) = Argument::from_code(&outcome.reason) {
         return Err(BrokerError::Argument { kind, field: outcome.field, why: outcome.message });
     }
     match outcome.reason.as_str() {
@@ -673,39 +632,19 @@ mod tests {
     }
 
     #[test]
-    fn command_requires_feature_level_supported_by_all_nodes() {
-        let raise = internal::RaiseFeatureLevel::default();
-        let command = command(Command::RaiseFeatureLevel(raise));
-        // A node without metadata assumes level 1.
-        for cluster in [0, 1, 2] {
-            check_level(&command, needed_level, cluster).unwrap();
-        }
-        let why = check_level(&command, |_| 2, 1).unwrap_err().to_string();
-        assert!(why.contains("feature level 2"), "{why}");
-        check_level(&command, |_| 2, 2).unwrap();
-    }
-
-    #[test]
-    fn exclusion_in_a_mirrors_patterns_needs_feature_level_eight() {
-        for (pattern, level) in [("a", 7), ("!a", 8)] {
-            let patterns = vec!["*".to_owned(), pattern.to_owned()];
-            let create = internal::MirrorImage { patterns: patterns.clone(), ..Default::default() };
-            let set = internal::SetMirrorPatterns { patterns };
-            let change = Some(internal::change_mirror::Change::SetPatterns(set));
-            let alter = internal::ChangeMirror { change, ..Default::default() };
-            assert_eq!(needed_level(&Command::CreateMirror(create)), level);
-            assert_eq!(needed_level(&Command::ChangeMirror(alter)), level);
-        }
-    }
-
-    #[test]
-    fn service_registration_needs_feature_level_two() {
+    fn only_the_commands_of_the_migration_reach_an_old_state_machine() {
+        let raise = command(Command::RaiseFeatureLevel(internal::RaiseFeatureLevel::default()));
+        check_level(&raise, 3).unwrap();
         let grant = command(Command::GrantLease(internal::GrantLease::default()));
-        let end = command(Command::EndLeases(internal::EndLeases::default()));
-        for command in [grant, end] {
-            let why = check_level(&command, needed_level, 1).unwrap_err();
-            assert!(why.is_retriable() && why.to_string().contains("feature level 2"), "{why}");
-            check_level(&command, needed_level, 2).unwrap();
-        }
+        assert!(check_level(&grant, feature_level::MIN - 1).unwrap_err().is_retriable());
+        check_level(&grant, feature_level::MIN).unwrap();
+    }
+
+    #[test]
+    fn command_waits_until_all_nodes_support_it() {
+        let confirm = command(Command::ConfirmReplicas("orders".into()));
+        let why = check_level(&confirm, feature_level::MIN).unwrap_err().to_string();
+        assert!(why.contains("feature level 10"), "{why}");
+        check_level(&confirm, feature_level::DEFAULT_REPLICAS).unwrap();
     }
 }

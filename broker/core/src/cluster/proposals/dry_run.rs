@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::edit_access::Edit;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{AddPartitions, CreateTopic, EditAccess, PartitionPlacement};
 
-use super::commands::{check_level, check_partitions, command, needed_level, outcome_to_result};
+use super::commands::{check_level, check_partitions, command, outcome_to_result};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{Node, SharedView, TopicView, topic_config};
 use crate::error::BrokerError;
@@ -49,7 +48,7 @@ impl DryRun {
     /// Fails as [`Node::propose_command`] would.
     pub fn apply(&mut self, node: &Node, change: Command) -> Result<(), BrokerError> {
         let mut command = command(change);
-        check_level(&command, needed_level, self.metadata.feature_level)?;
+        check_level(&command, self.metadata.feature_level)?;
         node.add_checks(&mut command);
         // Nothing is retried here.
         command.request_id = None;
@@ -61,11 +60,7 @@ impl DryRun {
 
     /// Fails as [`Node::edit_access`] would.
     pub fn edit_access(&mut self, node: &Node, edit: Edit) -> Result<(), BrokerError> {
-        if self.metadata.feature_level >= feature_level::CHECKED_COMMANDS {
-            return self.apply(node, Command::EditAccess(EditAccess { edit: Some(edit) }));
-        }
-        let change = node.precomputed_change(&self.metadata.access, &edit)?;
-        self.apply(node, Command::ChangeAccess(change))
+        self.apply(node, Command::EditAccess(EditAccess { edit: Some(edit) }))
     }
 
     /// Adds a topic. The caller must have validated `config`.

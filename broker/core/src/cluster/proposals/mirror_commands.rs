@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::change_mirror::Change;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
@@ -21,20 +20,8 @@ const ROUNDS_PER_BLOCK: u64 = 1 << 10;
 /// Maximum length of a stored failure, which may quote the source.
 const FAILURE_BYTES_MAX: usize = 512;
 
-/// Returns the feature level that a change needs.
-pub(super) fn needed_level(command: &ChangeMirror) -> u32 {
-    let has_records = match &command.change {
-        Some(Change::Survey(_)) => true,
-        Some(Change::Stop(stop)) => stop.record.is_some() || stop.survey.is_some(),
-        Some(Change::Finish(finish)) => !finish.suspended.is_empty(),
-        _ => false,
-    };
-    if has_records { feature_level::MIRROR_RECORDS } else { feature_level::MIRRORS }
-}
-
 impl Node {
     /// Stores a new mirror.
-    #[doc(hidden)]
     pub async fn create_mirror(
         &self,
         name: &str,
@@ -54,7 +41,6 @@ impl Node {
     }
 
     /// Replaces a mirror's patterns. The topics that it already copies are not affected.
-    #[doc(hidden)]
     pub async fn alter_mirror(
         &self,
         mirror: &MirrorView,
@@ -65,12 +51,10 @@ impl Node {
     }
 
     /// Deletes a mirror whose topics have all stopped.
-    #[doc(hidden)]
     pub async fn delete_mirror(&self, mirror: &MirrorView) -> Result<(), BrokerError> {
         self.change_mirror(mirror, Change::Delete(true)).await.map(drop)
     }
 
-    #[doc(hidden)]
     pub async fn save_recovery_point(
         &self,
         mirror: &MirrorView,
@@ -79,7 +63,6 @@ impl Node {
         self.change_mirror(mirror, Change::RecoveryPointMs(time_ms)).await.map(drop)
     }
 
-    #[doc(hidden)]
     pub async fn save_mirror_survey(
         &self,
         mirror: &MirrorView,
@@ -89,7 +72,6 @@ impl Node {
     }
 
     /// Returns round numbers above all that were reserved before, by any node for any mirror.
-    #[doc(hidden)]
     pub async fn reserve_mirror_rounds(
         &self,
         mirror: &MirrorView,
@@ -99,7 +81,6 @@ impl Node {
     }
 
     /// Moves all of the topics to `Stopping`, or none.
-    #[doc(hidden)]
     pub async fn stop_mirror(
         &self,
         mirror: &MirrorView,
@@ -109,7 +90,6 @@ impl Node {
     }
 
     /// Moves topics from `Stopping` to `Stopped`.
-    #[doc(hidden)]
     pub async fn finish_mirrored_topics(
         &self,
         mirror: &MirrorView,
@@ -119,7 +99,6 @@ impl Node {
     }
 
     /// Opens the schema registry to clients. Fails unless every topic has begun to stop.
-    #[doc(hidden)]
     pub async fn release_mirror_schemas(&self, mirror: &MirrorView) -> Result<(), BrokerError> {
         self.change_mirror(mirror, Change::ReleaseSchemas(true)).await.map(drop)
     }
@@ -133,7 +112,6 @@ impl Node {
 
     /// Creates a read-only topic with the default replication factor, and does not wait for its
     /// leaders. The caller must have validated `config`.
-    #[doc(hidden)]
     pub async fn create_mirrored_topic(
         &self,
         mirror: &MirrorView,
@@ -148,7 +126,6 @@ impl Node {
     }
 
     /// Grows a mirrored topic to `partitions` partitions.
-    #[doc(hidden)]
     pub async fn grow_mirrored_topic(
         &self,
         mirror: &MirrorView,
@@ -165,7 +142,6 @@ impl Node {
     }
 
     /// Changes a mirrored topic's settings, which the caller must have validated.
-    #[doc(hidden)]
     pub async fn configure_mirrored_topic(
         &self,
         mirror: &MirrorView,
@@ -188,7 +164,6 @@ impl Node {
     }
 
     /// Moves a topic from `Mirroring` to `Failed`. Has no effect in another state.
-    #[doc(hidden)]
     pub async fn fail_mirrored_topic(
         &self,
         topic: &MirroredTopic,

@@ -13,12 +13,10 @@ use crate::error::BrokerError;
 
 impl Node {
     /// Stores a new queue's definition. Its partitions' leaders then start it.
-    #[doc(hidden)]
     pub async fn create_queue(&self, queue: &QueueView) -> Result<(), BrokerError> {
         self.propose_command(command(Command::CreateQueue(queue.to_image()))).await.map(drop)
     }
 
-    #[doc(hidden)]
     pub async fn update_queue(
         &self,
         queue: &QueueView,
@@ -41,14 +39,12 @@ impl Node {
         self.propose_command(command(Command::UpdateQueue(update))).await.map(drop)
     }
 
-    #[doc(hidden)]
     pub async fn delete_queue(&self, queue: &QueueView) -> Result<(), BrokerError> {
         let delete = DeleteQueue { name: queue.name.clone(), id: queue.id };
         self.propose_command(command(Command::DeleteQueue(delete))).await.map(drop)
     }
 
     /// Changes a group's configuration, and with it the settings of the group's queues.
-    #[doc(hidden)]
     pub async fn set_group_config(&self, change: SetGroupConfig) -> Result<(), BrokerError> {
         self.propose_command(command(Command::SetGroupConfig(change))).await.map(drop)
     }

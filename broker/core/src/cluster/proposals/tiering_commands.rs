@@ -9,13 +9,11 @@ use crate::error::BrokerError;
 
 impl Node {
     /// Records the store that holds the cluster's objects. Fails if another one is in use.
-    #[doc(hidden)]
     pub async fn record_remote_url(&self, url: &str) -> Result<(), BrokerError> {
         self.propose_command(command(Command::RecordRemoteUrl(url.to_owned()))).await.map(drop)
     }
 
     /// Changes what the cluster knows about the claims to its objects.
-    #[doc(hidden)]
     pub async fn change_remote_ownership(
         &self,
         change: OwnershipChange,
@@ -25,7 +23,6 @@ impl Node {
     }
 
     /// Records that a deleted topic has no objects left.
-    #[doc(hidden)]
     pub async fn forget_remote_topic(&self, id: &str) -> Result<(), BrokerError> {
         self.propose_command(command(Command::ForgetRemoteTopic(id.to_owned()))).await.map(drop)
     }

@@ -16,7 +16,6 @@ use crate::error::{BrokerError, data_dir_advice};
 use crate::replica::RetiredCopy;
 
 /// The copies that no longer serve, as one node reaches them.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct SetAsideCopies<'a>(pub &'a Node);
 

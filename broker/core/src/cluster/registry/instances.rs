@@ -46,7 +46,6 @@ impl Node {
     }
 
     /// Deregisters an instance, unless its registration has been replaced or removed.
-    #[doc(hidden)]
     pub async fn deregister_if_unchanged(
         &self,
         instance: &v1::ServiceInstance,

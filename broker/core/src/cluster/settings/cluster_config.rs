@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::SetClusterConfig;
 
 use crate::cluster::topic_config::changed;
-use crate::error::{Argument, BrokerError, feature_level_message};
+use crate::error::{Argument, BrokerError};
 
 /// The name under which the brokers' settings are stored. No subscription has it.
 pub const BROKERS: &str = "";
@@ -20,15 +19,6 @@ pub const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 pub const BROKER_KEYS: [&str; 2] = [CREATE_DEAD_LETTER_TOPICS, DEAD_LETTER_PREFIX];
 
 const SUBSCRIPTIONS_MAX: usize = 100;
-
-/// Rejects a key that older nodes of a cluster at `level` would not know.
-pub fn check_key_level(key: &str, level: u32) -> Result<(), BrokerError> {
-    if level >= feature_level::CLUSTER_CONFIG {
-        return Ok(());
-    }
-    let why = feature_level_message("this setting", feature_level::CLUSTER_CONFIG, level);
-    Err(Argument::TopicConfig.error_for(key, why))
-}
 
 /// The keys that are set, by subscription. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

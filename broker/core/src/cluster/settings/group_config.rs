@@ -12,16 +12,12 @@ use highwater_wire::feature_level;
 use highwater_wire::internal::{DeadLetterUsers, SetGroupConfig};
 use highwater_wire::typed::{excerpt, suggestion};
 
-use super::cluster_config::check_key_level;
 use super::names::check_topic_name;
 use super::queue_settings::{OnFailure, QueueSettings};
 use crate::access::dead_letters::update_users;
 use crate::cluster::topic_config::{Setting, ValueKind};
 use crate::error::{Argument, BrokerError};
 use crate::internal_topics::is_internal;
-
-/// The keys that need `feature_level::CLUSTER_CONFIG`.
-const NEWER_KEYS: [&str; 3] = [CONSUMER_INTERVAL, CONSUMER_TIMEOUT, COPY_RECORDS];
 
 /// Number of a consumer's heartbeats per session timeout, unless the interval is set.
 const HEARTBEATS_PER_SESSION: u32 = 5;
@@ -216,25 +212,6 @@ impl Key {
 
 fn invalid(key: &str, why: String) -> BrokerError {
     Argument::TopicConfig.error_for(excerpt(key), why)
-}
-
-/// Returns the feature level at which all nodes know a change's keys.
-pub(crate) fn needed_level(change: &SetGroupConfig) -> u32 {
-    let mut keys = change.set.keys().chain(&change.unset);
-    match keys.any(|key| NEWER_KEYS.contains(&key.as_str())) {
-        true => feature_level::CLUSTER_CONFIG,
-        false => feature_level::GROUP_CONFIG,
-    }
-}
-
-/// Restricts a change to the keys that all nodes of a cluster at `level` know. Others cannot have
-/// been set, so resetting them is unnecessary.
-pub fn adapt_to_level(change: &mut SetGroupConfig, level: u32) -> Result<(), BrokerError> {
-    change.unset.retain(|key| {
-        level >= feature_level::CLUSTER_CONFIG || !NEWER_KEYS.contains(&key.as_str())
-    });
-    let mut newer = NEWER_KEYS.into_iter().filter(|key| change.set.contains_key(*key));
-    newer.try_for_each(|key| check_key_level(key, level))
 }
 
 /// The keys that are set for one group, with valid values. Cheap to clone.
@@ -461,19 +438,6 @@ mod tests {
         let config = with(&[(CONSUMER_INTERVAL, "9000")]).unwrap();
         config.check_consumer_interval(seconds(5)).unwrap_err();
         assert_eq!([45, 5].map(|it| config.consumer_interval(seconds(it))), [9, 1].map(seconds));
-    }
-
-    #[test]
-    fn newer_keys_never_reach_older_nodes() {
-        let unset = GroupConfig::key_names().map(str::to_owned).collect();
-        let mut change = SetGroupConfig { unset, ..Default::default() };
-        assert_eq!(needed_level(&change), 7);
-        adapt_to_level(&mut change, 6).unwrap();
-        assert_eq!(needed_level(&change), 6);
-        change.set.insert(COPY_RECORDS.into(), "false".into());
-        let error = adapt_to_level(&mut change, 6).unwrap_err().to_string();
-        assert!(error.contains("cluster finalize"), "{error}");
-        adapt_to_level(&mut change, 7).unwrap();
     }
 
     #[test]

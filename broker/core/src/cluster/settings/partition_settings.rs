@@ -54,7 +54,6 @@ impl Node {
     }
 
     /// Sets the longest that retention waits for an open transaction.
-    #[doc(hidden)]
     pub fn set_transaction_wait_ms(&self, wait_ms: u32) {
         self.engine().set_transaction_wait_ms(wait_ms);
     }

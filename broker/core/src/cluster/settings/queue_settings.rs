@@ -95,7 +95,7 @@ pub struct QueueSettings {
 }
 
 impl QueueSettings {
-    /// The key of the filter, which nodes below `feature_level::FILTERS` reject.
+    /// The key of the filter.
     pub const FILTER: &str = "filter";
 
     /// The defaults of the queue with this name.

@@ -68,10 +68,6 @@ impl TopicPatterns {
     }
 }
 
-pub(crate) fn has_exclusion(patterns: &[String]) -> bool {
-    patterns.iter().any(|pattern| pattern.starts_with(EXCLUSION))
-}
-
 fn is_never_mirrored(topic: &str) -> bool {
     is_internal(topic) || FOREIGN_INTERNAL_TOPICS.contains(&topic)
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{MembersChange, MetadataVoterSet, ReassignPartitions, RetireNode};
 use rand::RngExt;
@@ -67,10 +66,6 @@ impl Controller {
             step,
         ) {
             Some(MemberAction::SetVoters(chosen)) => {
-                assert!(
-                    world.metadata.feature_level >= feature_level::BALANCE,
-                    "old nodes cannot read this"
-                );
                 world.record("voters chosen", format!("{chosen:?}"));
                 let node_ids = chosen.into_iter().collect();
                 world.commit(Command::SetVoters(MetadataVoterSet { node_ids }));
@@ -142,10 +137,6 @@ pub(super) fn start_moves(
         return 0;
     }
     let (before, commands) = (Arc::clone(&world.metadata), moves.iter().map(Move::to_command));
-    if before.feature_level >= feature_level::BALANCE {
-        world.commit(Command::ReassignPartitions(ReassignPartitions { moves: commands.collect() }));
-    } else {
-        commands.for_each(|reassign| world.commit(Command::ReassignPartition(reassign)));
-    }
+    world.commit(Command::ReassignPartitions(ReassignPartitions { moves: commands.collect() }));
     oracle.moves_started(world, &before, starter)
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{
     AdmitNode, CreateTopic, DeleteTopic, DrainNode, JoinNode, RaiseFeatureLevel, SetMaintenance,
@@ -150,8 +149,7 @@ fn break_links(world: &mut World, event: &'static str, links: &[(NodeId, NodeId)
 }
 
 fn run_command(world: &mut World, oracle: &mut Oracle) {
-    let (node_id, has_level) =
-        (some_member(world), world.metadata.feature_level >= feature_level::BALANCE);
+    let node_id = some_member(world);
     match world.random.random_range(0..24) {
         0..4 => create_random_topic(world),
         4 => delete_topic(world),
@@ -170,12 +168,12 @@ fn run_command(world: &mut World, oracle: &mut Oracle) {
             world.record("rebalances by an operator", moves.len());
             start_moves(world, oracle, &moves, Starter::Operator);
         }
-        15..17 if has_level => {
+        15..17 => {
             let duration_ms = *[0, 120_000, 600_000].choose(&mut world.random).unwrap();
             world.record("maintenances set", format!("{node_id} for {duration_ms} ms"));
             world.commit(Command::SetMaintenance(SetMaintenance { node_id, duration_ms }));
         }
-        17 if has_level => {
+        17 => {
             world.record("balancing turned off", "");
             world.commit(Command::SetBalancing(false));
         }

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_wire::feature_level;
 use highwater_wire::v1::MoveReason;
 
 use super::STEP_S;
@@ -185,8 +184,7 @@ impl Oracle {
                     self.check_replacement(world, &change);
                 }
             }
-            let is_planned =
-                starter != Starter::User && after.feature_level >= feature_level::BALANCE;
+            let is_planned = starter != Starter::User;
             let is_for_balance = is_planned && (is_balancing || starter == Starter::Operator);
             self.moves.insert(new.group, Started { is_planned, is_for_balance });
             count += 1;
@@ -429,9 +427,6 @@ fn has_three_racks(world: &World, nodes: impl Iterator<Item = NodeId>) -> bool {
 
 /// C1: finds the faults of the metadata group's voters.
 fn vote_concerns(world: &World) -> Vec<Concern> {
-    if world.metadata.feature_level < feature_level::BALANCE {
-        return Vec::new();
-    }
     let (voters, healthy) =
         (world.voters.iter().copied(), world.members().filter(|it| world.is_fit(*it)));
     let majority = in_majority_rack(world, voters.clone());

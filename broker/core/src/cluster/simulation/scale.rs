@@ -31,7 +31,7 @@ fn state_of(cluster: &Cluster) -> ClusterState {
     let members = cluster.nodes.iter().map(|node| member(node.id, node.rack.chars().next()));
     let founding = Founding {
         members: members.collect(),
-        feature_level: feature_level::BALANCE,
+        feature_level: feature_level::MIN,
         ..Founding::default()
     };
     let metadata = Metadata::bootstrapped(&founding);

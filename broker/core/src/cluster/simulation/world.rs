@@ -30,7 +30,7 @@ use crate::replica::simulation::Counters;
 pub(super) const GIB: u64 = 1 << 30;
 pub(super) const INTERNAL_REPLICAS: u32 = 3;
 /// The feature level of every machine's release.
-pub(super) const LEVEL: u32 = feature_level::REPLACED;
+pub(super) const LEVEL: u32 = crate::cluster::FEATURE_LEVEL;
 /// The probation of a node after any number of crashes, and a step for its status to arrive.
 pub(super) const PROBATION_S_MAX: u64 = 85;
 /// A node rejects clients once it has been without the metadata leader for this long.
@@ -115,9 +115,7 @@ impl World {
 
     fn bootstrap(&mut self, founders: RangeInclusive<usize>) {
         let (count, order) = (self.random.random_range(founders), self.random.random_range(0..3));
-        let old_level =
-            *[feature_level::BALANCE - 1, feature_level::BALANCE].choose(&mut self.random).unwrap();
-        let feature_level = if self.is_upgrading { old_level } else { LEVEL };
+        let feature_level = if self.is_upgrading { feature_level::MIN } else { LEVEL };
         let mut founding = Founding { feature_level, ..Founding::default() };
         for number in 0..count {
             let rack = match order {
@@ -264,7 +262,7 @@ impl World {
     /// Stands in for `Node::survey`.
     pub(super) fn survey(&self, surveyor: NodeId) -> ClusterState {
         let mut loads = Loads::default();
-        loads.is_complete = self.metadata.feature_level >= feature_level::BALANCE;
+        loads.is_complete = true;
         for node in self.members().filter(|node| self.machines.are_connected(surveyor, *node)) {
             let replicas = self.logs.iter().filter_map(|(group, log)| log.load_on(*group, node));
             loads.record(&self.metadata, node, &replicas.collect::<Vec<_>>());

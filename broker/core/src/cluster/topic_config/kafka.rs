@@ -4,13 +4,9 @@
 //! Most only tune Kafka's internals, and are stored without effect. A value that asks for behavior
 //! that this broker does not have is rejected with a reason.
 
-use std::collections::BTreeMap;
-
-use highwater_wire::feature_level;
 use highwater_wire::typed::excerpt;
 
-use super::{CLEANUP_PAUSED, INT_MAX, Kind, LONG_MAX, invalid, tiering, timestamps};
-use crate::error::{BrokerError, feature_level_message};
+use super::{CLEANUP_PAUSED, INT_MAX, Kind, LONG_MAX, tiering, timestamps};
 
 /// A Kafka-only setting.
 #[derive(Debug)]
@@ -136,20 +132,6 @@ const fn without_default(name: &'static str, kind: Kind, description: &'static s
 /// Looks up a Kafka-only setting.
 pub(super) fn find(name: &str) -> Option<&'static KafkaKey> {
     KEYS.iter().find(|key| key.name == name)
-}
-
-/// Rejects a setting that older nodes of a cluster at `level` would ignore.
-pub(super) fn check_level(set: &BTreeMap<String, String>, level: u32) -> Result<(), BrokerError> {
-    let needs = [
-        (ACCEPTS_DEAD_LETTERS, feature_level::ACCEPTS_DEAD_LETTERS),
-        (CLEANUP_PAUSED, feature_level::PAUSED_CLEANUP),
-    ];
-    match needs.into_iter().find(|(name, needed)| level < *needed && set.contains_key(*name)) {
-        Some((name, needed)) => {
-            Err(invalid(name, feature_level_message("this setting", needed, level)))
-        }
-        None => Ok(()),
-    }
 }
 
 impl KafkaKey {

@@ -5,10 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_wire::feature_level;
-
 use super::{CLEANUP_POLICY, TopicConfig, invalid};
-use crate::error::{BrokerError, feature_level_message};
+use crate::error::BrokerError;
 use crate::internal_topics::is_internal;
 
 pub(super) const ENABLE: &str = "remote.storage.enable";
@@ -62,16 +60,6 @@ pub(crate) struct TopicHistory {
 
 fn is_true(config: &BTreeMap<String, String>, name: &str) -> bool {
     config.get(name).is_some_and(|value| value == "true")
-}
-
-pub(super) fn check_level(set: &BTreeMap<String, String>, level: u32) -> Result<(), BrokerError> {
-    if level < feature_level::TIERING && is_true(set, ENABLE) {
-        return Err(invalid(
-            ENABLE,
-            feature_level_message("tiered storage", feature_level::TIERING, level),
-        ));
-    }
-    Ok(())
 }
 
 /// Checks the whole configuration that a user requests for a topic. `has_store` is whether a store
@@ -161,10 +149,8 @@ mod tests {
         ] {
             let error = check_tiering(topic, &config, has_store).unwrap_err().to_string();
             assert!(error.contains(why), "{error}");
-            check_level(&config, feature_level::TIERING - 1).unwrap_err();
             config.insert(ENABLE.to_owned(), "false".to_owned());
             check_tiering(topic, &config, has_store).unwrap();
-            check_level(&config, 1).unwrap();
         }
     }
 }

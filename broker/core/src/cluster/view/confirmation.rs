@@ -9,7 +9,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::GetMembersRequest;
 use highwater_wire::v1::AuthState;
 
@@ -27,7 +26,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 impl Node {
     /// Returns a retriable error if this node's users and permissions may be too stale to serve
     /// clients. Call it before reading them.
-    #[doc(hidden)]
     pub fn check_confirmed(&self) -> Result<(), BrokerError> {
         match self.unconfirmed_reason() {
             None => Ok(()),
@@ -36,7 +34,6 @@ impl Node {
     }
 
     /// Whether the latest confirmation is still valid.
-    #[doc(hidden)]
     pub fn is_metadata_confirmed(&self) -> bool {
         self.inner.deps.clock.monotonic() < self.inner.confirmation.expires_at()
     }
@@ -79,7 +76,6 @@ impl Node {
 
     /// Whether authorization is on, or could have been turned on without this node noticing. If
     /// not, the node keeps serving clients even without a metadata majority.
-    #[doc(hidden)]
     pub fn may_enforce_access(&self) -> bool {
         let view = self.shared_view();
         let confirmation = &self.inner.confirmation;
@@ -103,7 +99,6 @@ impl Node {
     }
 
     /// Waits until the view holds every change that was acknowledged before this call.
-    #[doc(hidden)]
     pub async fn confirm_metadata(&self) -> Result<(), BrokerError> {
         let no_leader = || BrokerError::NotReady {
             why: "the metadata group has no leader to confirm users and permissions with; a \
@@ -140,13 +135,6 @@ impl Node {
             self.led_group_members(&request).await
         } else {
             let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id))?;
-            if self.inner.peers.level(leader.id).max(view.feature_level)
-                < feature_level::GET_MEMBERS
-            {
-                // This leader is too old to support the request. A cluster with such a node cannot
-                // have users, so there is nothing to confirm.
-                return Some(0);
-            }
             self.inner.deps.calls.get_members(&leader.internal_address, request).await.ok()?
         };
         (!response.groups.is_empty()).then_some(response.metadata_index)

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::ClusterView;
 use super::shared_view::SharedView;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::registry::leases::Leases;
@@ -20,15 +19,8 @@ pub(crate) struct MetadataClient {
     pub(crate) applied: watch::Sender<Arc<Metadata>>,
     /// The metadata with leaders and newer addresses added, for the layers above.
     pub(crate) view: watch::Sender<Arc<SharedView>>,
-    /// A copy of `view` for programs that embed the broker; current only while it has a subscriber.
-    pub(crate) copied_view: watch::Sender<Arc<ClusterView>>,
-    /// Held while subscribing to `copied_view`, so that a second subscriber cannot see a stale
-    /// copy.
-    pub(crate) subscribing: Mutex<()>,
     /// Lease deadlines of service instances, tracked while this node is the metadata leader.
     pub(crate) leases: Mutex<Leases>,
-    /// Held during an edit of users, rules or quotas below feature level 6.
-    pub(crate) access_edit: tokio::sync::Mutex<()>,
     /// The rest of this node's lease of producer IDs.
     pub(crate) unused_producer_ids: Mutex<Range<i64>>,
     /// Held while the next lease is proposed.

@@ -96,7 +96,6 @@ impl QueueView {
         }
     }
 
-    #[doc(hidden)]
     pub fn to_image(&self) -> QueueImage {
         QueueImage {
             name: self.name.clone(),

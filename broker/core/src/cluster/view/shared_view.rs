@@ -4,7 +4,7 @@
 //! `lifecycle` triggers the updates.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use highwater_wire::internal::NodeImage;
 use litemap::LiteMap;
@@ -13,7 +13,7 @@ use super::mirrors::MirrorCatalog;
 use super::queues::{QueueCatalog, QueueView};
 use super::tiering::TieringCatalog;
 use super::topics::Topics;
-use super::{ClusterView, NodeView, PartitionView, TopicView};
+use super::{NodeView, PartitionView, TopicView};
 use crate::access::Access;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::metadata::log_history::LogHistory;
@@ -23,8 +23,7 @@ use crate::cluster::settings::group_config::GroupConfig;
 use crate::cluster::{GroupId, NodeId};
 use crate::shared_map::SharedMap;
 
-/// An immutable view of the cluster. Its fields match those of [`ClusterView`], but it shares
-/// topics and leaders with earlier views.
+/// An immutable view of the cluster. It shares topics and leaders with earlier views.
 #[derive(Debug, Default)]
 pub struct SharedView {
     pub cluster_id: String,
@@ -46,8 +45,6 @@ pub struct SharedView {
     pub leaders: Leaders,
     /// The number of partitions that each node leads.
     leader_counts: LiteMap<NodeId, usize>,
-    /// The public form of this view, built on first use.
-    copied: OnceLock<Arc<ClusterView>>,
 }
 
 impl SharedView {
@@ -76,7 +73,6 @@ impl SharedView {
             follows_default_replicas: metadata.follows_default_replicas.clone(),
             leaders,
             leader_counts: self.leader_counts.clone(),
-            copied: OnceLock::new(),
         };
         for group in self.groups_that_differ(&next) {
             if let Some(node) = self.partition_leader(group) {
@@ -117,27 +113,6 @@ impl SharedView {
     /// Returns how many partitions a node leads.
     pub fn led_by(&self, node: NodeId) -> usize {
         self.leader_counts.get(&node).copied().unwrap_or(0)
-    }
-
-    /// Returns a copy in ordinary maps. The first call takes time linear in the number of
-    /// partitions.
-    pub(crate) fn copied(&self) -> Arc<ClusterView> {
-        let copy = || ClusterView {
-            cluster_id: self.cluster_id.clone(),
-            feature_level: self.feature_level,
-            version: self.version,
-            metadata_index: self.metadata_index,
-            nodes: self.nodes.values().map(|node| (node.id, node.clone())).collect(),
-            removed_nodes: self.removed_nodes.clone(),
-            topics: self
-                .topics
-                .values()
-                .map(|topic| (topic.name.clone(), Arc::clone(topic)))
-                .collect(),
-            registry: Arc::clone(&self.registry),
-            leaders: self.leaders.iter().copied().collect(),
-        };
-        Arc::clone(self.copied.get_or_init(|| Arc::new(copy())))
     }
 
     /// Returns a partition's leader. Ignores the other groups in `leaders`: the metadata group, and
@@ -208,11 +183,10 @@ mod tests {
                     }
                 }
                 view = view.next(&metadata, leaders.clone());
-                let copy = view.copied();
-                let partitions = || copy.topics.values().flat_map(|topic| &topic.partitions);
+                let partitions = || view.topics.values().flat_map(|topic| &topic.partitions);
                 prop_assert!(partitions().eq(metadata.topics.partitions()));
                 for node in 1..=3 {
-                    let leader_counts = partitions().filter_map(|partition| copy.leaders.get(&partition.group));
+                    let leader_counts = partitions().filter_map(|partition| view.leaders.get(&partition.group));
                     prop_assert_eq!(view.led_by(node), leader_counts.filter(|(by, _)| *by == node).count());
                 }
             }

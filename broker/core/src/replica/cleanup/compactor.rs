@@ -85,7 +85,6 @@ pub(crate) struct CompactorConfig {
 impl PartitionHandle {
     /// Returns the offset below which records may have replaced older ones in this leader epoch.
     /// During a stepwise pass, or after an interrupted one, it lies beyond the compacted part.
-    #[doc(hidden)]
     pub fn superseding_end_offset(&self) -> u64 {
         let compacted_to = self.shared.reader.compacted.end_offset();
         compacted_to.max(self.shared.superseding_end.load(Ordering::Acquire))

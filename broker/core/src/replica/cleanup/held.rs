@@ -21,7 +21,6 @@ impl SharedState {
 impl PartitionHandle {
     /// Returns the bytes that a hold on the offsets from `from` on keeps beyond the topic's
     /// retention, or has kept from compaction for a day.
-    #[doc(hidden)]
     pub fn held_bytes(&self, from: u64, now_ms: i64) -> u64 {
         self.overdue(from, now_ms, COMPACTION_DELAY_MS).iter().map(|segment| segment.bytes).sum()
     }
@@ -29,7 +28,6 @@ impl PartitionHandle {
     /// Returns the offsets that would be deleted or compacted if none of their dead letters were
     /// waiting. Letters wait in other partitions' state, so they stay held until
     /// [`Self::release_letters`] is called.
-    #[doc(hidden)]
     pub fn overdue_letters(&self, now_ms: i64) -> Option<Range<u64>> {
         let settings = *self.shared.settings.lock();
         let from = self.shared.held_letters(&settings)?.max(self.log_start_offset());
@@ -46,7 +44,6 @@ impl PartitionHandle {
     }
 
     /// Records that no dead letter below `offset` is waiting.
-    #[doc(hidden)]
     pub fn release_letters(&self, offset: u64) {
         self.shared.waiting_letters_from.fetch_max(offset, Ordering::AcqRel);
     }

@@ -18,7 +18,6 @@ impl PartitionHandle {
     /// Returns the first offset that was appended at or after `cutoff_ms` and fits in `bytes_max`,
     /// or that an open transaction needs. The result may lie outside the readable offsets. Reads
     /// from the disk. `objects` are those of a tiered partition's manifest.
-    #[doc(hidden)]
     pub fn first_retained_offset(
         &self,
         now_ms: i64,
@@ -89,7 +88,6 @@ impl PartitionHandle {
 
 impl PartitionHandle {
     /// Returns an offset from which no tombstone has expired.
-    #[doc(hidden)]
     pub fn removed_tombstones_end(&self) -> u64 {
         let removed = *self.shared.removed_tombstones.lock();
         removed.end_at(self.shared.reader.compacted.end_offset())
@@ -97,7 +95,6 @@ impl PartitionHandle {
 
     /// Returns the first offset that was appended after `read_ms`, if that precedes `position`, which
     /// a reader had reached by then. The log has then lost events, as in a restore. Reads from the disk.
-    #[doc(hidden)]
     pub fn rewritten_from(&self, position: u64, read_ms: i64) -> Result<Option<u64>, BrokerError> {
         let log = &self.shared.reader.log;
         let segments = log.segments();

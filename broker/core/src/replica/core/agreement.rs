@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::{
     Conflict, DigestRequest, DigestResponse, ReplicaCheckpoint, TermDigest,
 };
@@ -122,9 +121,7 @@ impl Core {
         let Some(current) = self.derived.digests.terms().last() else { return false };
         let known = self.agreement.comparisons.get(&follower).copied().unwrap_or_default();
         let lacks_opening = known.compared_index < current.last_index.min(current.first_index + 1);
-        // An older release never confirms anything.
-        (lacks_opening && self.feature_level >= feature_level::DIGESTS)
-            || (!known.is_requested && known.compared_index < current.last_index)
+        lacks_opening || (!known.is_requested && known.compared_index < current.last_index)
     }
 
     #[cold]
@@ -162,7 +159,7 @@ impl Core {
         }
     }
 
-    /// Whether a follower has compared its log up to this leader's term, or may be unable to.
+    /// Whether a follower has compared its log up to this leader's term.
     pub(super) fn has_compared(&self, follower: u64) -> bool {
         let first_index = self.derived.digests.terms().last().map_or(0, |term| term.first_index);
         self.has_compared_to(follower, first_index)
@@ -170,8 +167,7 @@ impl Core {
 
     pub(super) fn has_compared_to(&self, follower: u64, index: u64) -> bool {
         let known = self.agreement.comparisons.get(&follower);
-        self.feature_level < feature_level::DIGESTS
-            || known.is_some_and(|it| it.compared_index >= index)
+        known.is_some_and(|it| it.compared_index >= index)
     }
 
     /// Compares the replicas on `node` again, because it may return with another disk.
@@ -320,9 +316,7 @@ impl Core {
         let Some(conflict) = dispute.map(|dispute| dispute.conflict) else { return };
         self.state.conflict = Some(conflict);
         // The leader's digests will forget the term that shows the conflict.
-        if self.feature_level >= feature_level::DIGESTS
-            && let Err(error) = self.retry_with_reserve(|core| core.files.store_state(&core.state))
-        {
+        if let Err(error) = self.retry_with_reserve(|core| core.files.store_state(&core.state)) {
             tracing::warn!(group = self.group, %error, "cannot store a conflict");
         }
         self.enter_quarantine(quarantine_for(&conflict, self.has_state_machine()));

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_storage::{SimDisk, StoredEntry};
-use highwater_wire::feature_level;
 use highwater_wire::v1::Acks;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -26,7 +25,6 @@ impl World {
     fn new(replicas: u64) -> Self {
         let mut group = Group::with_size(replicas, 0);
         group.may_quarantine = true;
-        group.set_feature_level(feature_level::DIGESTS);
         Self { group, now_ms: 0 }
     }
 

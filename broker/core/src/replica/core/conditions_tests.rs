@@ -2,7 +2,6 @@
 //! and idempotency keys survive restarts, truncations and snapshots.
 
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_wire::feature_level;
 use highwater_wire::v1::{Acks, FenceClaim};
 use raft::eraftpb::MessageType;
 
@@ -80,16 +79,6 @@ fn checks_run_in_order_against_the_proposals_drafted_before() {
     .unzip();
     assert_eq!(group.outcomes(1, bodies), expected);
     assert_eq!(group.core(1).describe_producers().len(), 1, "a key is not a producer");
-}
-
-#[test]
-fn conditions_need_their_feature_level() {
-    let mut group = Group::new();
-    group.call(1, |core, _| core.set_feature_level(feature_level::CONDITIONS - 1));
-    for body in [claim(), Batch::at(0).body(), Batch::keyed("k").body()] {
-        let token = group.propose(1, body);
-        assert_eq!(group.describe(token), "NOT_READY");
-    }
 }
 
 #[test]

@@ -19,7 +19,6 @@ use highwater_storage::{
 use highwater_wire::internal::{ReplicaCheckpoint, ReplicaState};
 
 use super::remote::copy_start_to_checkpoint;
-use super::state::checkpoint_at_level;
 use super::{Core, Effects, Quarantine, rebuild};
 use crate::findings::Kind;
 use crate::replica::cleanup::deletion;
@@ -36,7 +35,6 @@ pub struct DiscardRequest {
     applied: u64,
     /// `None` if no segment can be dropped yet and only the `replica` file needs updating.
     start: Option<NewStart>,
-    feature_level: u32,
 }
 
 /// The result of storing a [`DiscardRequest`]: its segments can now be dropped.
@@ -131,7 +129,6 @@ impl DiscardRequest {
         }
         let rebuilt = rebuild::state_after(before, files, log)?;
         let checkpoint = rebuilt.state.checkpoint(log, before, (*applied).min(before));
-        let checkpoint = checkpoint_at_level(checkpoint, self.feature_level);
         files.write_checkpoint_unsynced(log, &checkpoint)?;
         Ok(Some(checkpoint))
     }
@@ -219,7 +216,6 @@ impl Core {
             state: self.state.clone(),
             applied,
             start,
-            feature_level: self.feature_level,
         };
         if first_index.is_some_and(|first_index| first_index > applied) {
             // The log would start with a segment that a new leader may still truncate, or replace

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_storage::{Disk, DiskReserve, LogOptions, SimDisk};
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_wire::feature_level;
 use highwater_wire::v1::Acks;
 use raft::eraftpb::Message;
 
@@ -382,7 +381,6 @@ fn marker_ends_a_transaction_on_full_disks() {
     let mut group = Group::new(3, RESERVE_BYTES);
     let propose = |group: &mut Group, token, body| {
         group.call(1, |core, effects| {
-            core.set_feature_level(feature_level::TRANSACTIONS);
             core.propose(vec![Proposal { token, body }], 1, effects);
         });
         group.outcome(token)

@@ -72,12 +72,10 @@ impl CoreConfig {
         &self,
         dir: &Path,
         start: LogStart,
-        names_log: bool,
     ) -> Result<(Log, ReplicaFiles), StorageError> {
         let log =
             Log::create_salted(Arc::clone(&self.disk), dir, start, self.log.clone(), self.seed)?;
-        let files =
-            ReplicaFiles::new(Arc::clone(&self.disk), dir).of_log(Some(log.identity()), names_log);
+        let files = ReplicaFiles::new(Arc::clone(&self.disk), dir).of_log(Some(log.identity()));
         Ok((log, files))
     }
 }
@@ -128,21 +126,11 @@ pub enum OpenError {
 }
 
 impl Core {
-    /// Creates a replica in the current format.
-    #[cfg(any(test, feature = "test-util", feature = "instructions"))]
-    pub fn create(config: CoreConfig, new: NewCore) -> Result<Self, OpenError> {
-        Self::create_at_level(config, new, feature_level::DIGESTS)
-    }
-
     /// Creates a replica. The `replica` file is written last, so a directory without it is
     /// incomplete and can be cleared.
-    pub(crate) fn create_at_level(
-        config: CoreConfig,
-        new: NewCore,
-        feature_level: u32,
-    ) -> Result<Self, OpenError> {
+    pub fn create(config: CoreConfig, new: NewCore) -> Result<Self, OpenError> {
         let preferred = new.preferred;
-        Self::write_files(&config, new, 0, feature_level)?;
+        Self::write_files(&config, new, 0)?;
         Self::open_new(config, preferred)
     }
 
@@ -152,7 +140,6 @@ impl Core {
         config: &CoreConfig,
         new: NewCore,
         term_floor: u64,
-        feature_level: u32,
     ) -> Result<(), OpenError> {
         let disk = Arc::clone(&config.disk);
         let io = |operation: &'static str| {
@@ -179,8 +166,7 @@ impl Core {
             if joined { (0, 0) } else { (INITIAL_INDEX, INITIAL_TERM.max(term_floor)) };
         let start =
             LogStart { first_index: initial_index + 1, prev_term: initial_term, next_offset: 0 };
-        let (_, files) =
-            config.create_log(&config.dir, start, feature_level >= feature_level::DIGESTS)?;
+        let (_, files) = config.create_log(&config.dir, start)?;
         files.store_checkpoint(&ReplicaCheckpoint {
             index: initial_index,
             term: initial_term,
@@ -348,7 +334,7 @@ impl Core {
             agreement: Agreement::default(),
             quiescence: Quiescence::new(config.sleep_after_ticks),
             reads: Reads::default(),
-            feature_level: 1,
+            feature_level: feature_level::MIN,
         };
         core.handle_role_change(&mut super::Effects::default());
         Ok(Some(core))

@@ -1,13 +1,11 @@
 //! The kinds of proposals, and the feature level that each requires.
 
 use bytes::Bytes;
-use highwater_wire::batch::{BATCH_BYTES_MAX, BatchHeader};
-use highwater_wire::feature_level;
+use highwater_wire::batch::BatchHeader;
 use highwater_wire::internal::MembersChange;
 use highwater_wire::v1::Acks;
 
 use super::Expectations;
-use crate::replica::envelope::EntryKind;
 use crate::replica::state::marker::{Marker, Verification};
 use crate::replica::state::mirror::MirrorProgress;
 use crate::replica::state::queue_relays::RelayOwner;
@@ -130,23 +128,6 @@ pub enum ProposalBody {
 }
 
 impl ProposalBody {
-    pub(super) fn kind(&self) -> EntryKind {
-        match self {
-            Self::Batch { .. } | Self::Conditional { .. } => EntryKind::Batch,
-            Self::ClaimFence(_) => EntryKind::Fence,
-            Self::Marker { .. } => EntryKind::Marker,
-            Self::Queues { .. } => EntryKind::Queues,
-            Self::RetireRelays(_) => EntryKind::RetireRelays,
-            Self::Command(_) => EntryKind::Command,
-            Self::MirrorAppend(_) | Self::MirrorStop => EntryKind::Mirror,
-            Self::Remote(_) => EntryKind::Remote,
-            Self::AdvanceLogStart(_) | Self::Trim(_) | Self::MirrorTrim(_) => {
-                EntryKind::AdvanceLogStart
-            }
-            Self::Members(_) => EntryKind::Members,
-        }
-    }
-
     /// Whether a mirrored partition rejects this proposal.
     pub(super) fn is_client_write(&self) -> bool {
         matches!(
@@ -186,24 +167,6 @@ impl ProposalBody {
             Self::Queues { entry, .. } => entry.len() as u64,
             Self::MirrorAppend(append) => append.batch_bytes() as u64,
             _ => 0,
-        }
-    }
-
-    /// Returns the cluster feature level that this proposal requires.
-    pub(super) fn required_feature_level(&self) -> u32 {
-        match self {
-            Self::Batch { header, .. } if header.is_transactional() => feature_level::TRANSACTIONS,
-            Self::Batch { batch, .. } if batch.len() > BATCH_BYTES_MAX => {
-                feature_level::LARGE_BATCHES
-            }
-            Self::Batch { header, conditions, .. }
-                if conditions.stamps_append_time || header.is_log_append_time() =>
-            {
-                feature_level::LOG_APPEND_TIME
-            }
-            Self::Batch { header, .. } if header.is_compacted() => feature_level::COMPACTED_BATCHES,
-            Self::Conditional { .. } => feature_level::CONDITIONS,
-            other => other.kind().required_feature_level(),
         }
     }
 }

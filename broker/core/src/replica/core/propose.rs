@@ -18,7 +18,7 @@ use super::{
     Appended, Conditions, Core, CoreResponse, EARLY_ACK_BYTES_MAX, Effects, Expectations,
     FirstSequence, Proposal, ProposalBody, Quarantine, UNCOMMITTED_BYTES_MAX,
 };
-use crate::error::{BrokerError, TransactionErrorKind, check_feature_level};
+use crate::error::{BrokerError, TransactionErrorKind};
 use crate::findings::Kind;
 use crate::replica::envelope::{EntryKind, Envelope};
 use crate::replica::state::keyed_batches::is_keyed;
@@ -154,7 +154,6 @@ impl Core {
                 why: "the replica was quarantined while earlier batches were appended",
             });
         }
-        check_feature_level("this", body.required_feature_level(), self.feature_level)?;
         if draft.is_mirroring() && body.is_client_write() {
             return Err(mirror::read_only());
         }
@@ -351,7 +350,7 @@ impl Core {
             })) => {
                 return Ok(Some(EntryPosition { offset, index, term, append_time_ms }));
             }
-            Ok(None) => self.derived.producers.check_room(header, self.feature_level).err(),
+            Ok(None) => self.derived.producers.check_room(header).err(),
             Err(error @ BrokerError::ProducerFenced { .. }) => return Err(error),
             Err(error) => Some(error),
         };

@@ -1,7 +1,6 @@
 //! Tests of the limits on proposals: uncommitted bytes with `Acks::Leader`, and feature levels.
 
 use highwater_wire::batch::{BatchHeader, restamp_producer};
-use highwater_wire::feature_level;
 use highwater_wire::internal::QueuesEntry;
 use highwater_wire::v1::Acks;
 use prost::Message as _;
@@ -58,15 +57,10 @@ fn proposal_above_the_feature_level_is_rejected() {
 }
 
 #[test]
-fn changes_to_queues_need_their_feature_level_and_their_leader_epoch() {
+fn changes_to_queues_need_their_leader_epoch() {
     let mut group = Group::new();
     let term = group.core(1).view().term;
-    for (level, leader_epoch, expected) in [
-        (feature_level::QUEUES_ENTRY - 1, term, Err("NOT_READY")),
-        (feature_level::QUEUES_ENTRY, term - 1, Err("NOT_LEADER")),
-        (feature_level::QUEUES_ENTRY, term, Ok(())),
-    ] {
-        group.call(1, |core, _| core.set_feature_level(level));
+    for (leader_epoch, expected) in [(term - 1, Err("NOT_LEADER")), (term, Ok(()))] {
         let entry =
             QueuesEntry { metadata_index: 1, ..QueuesEntry::default() }.encode_to_vec().into();
         let token = group.propose(1, ProposalBody::Queues { entry, leader_epoch });
@@ -87,14 +81,9 @@ fn every_replica_retires_relays_once_the_cluster_supports_it() {
         *header = BatchHeader::read(batch).unwrap();
         group.propose(1, body);
     }
-    for (level, is_supported) in
-        [(feature_level::QUEUE_RELAYS - 1, false), (feature_level::QUEUE_RELAYS, true)]
-    {
-        assert_eq!(group.core(2).relay_owners(), [kept, deleted]);
-        group.call(1, |core, _| core.set_feature_level(level));
-        let token = group.propose(1, ProposalBody::RetireRelays(vec![deleted]));
-        assert_eq!(group.responses[&token].is_ok(), is_supported);
-    }
+    assert_eq!(group.core(2).relay_owners(), [kept, deleted]);
+    let token = group.propose(1, ProposalBody::RetireRelays(vec![deleted]));
+    assert!(group.responses[&token].is_ok());
     group.crash(3);
     (1..=3).for_each(|replica| assert_eq!(group.core(replica).relay_owners(), [kept]));
 }

@@ -15,7 +15,7 @@ use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::{Ready, SnapshotStatus};
 
 use super::remote::copy_start_from_checkpoint;
-use super::state::{PartitionState, checkpoint_at_level};
+use super::state::PartitionState;
 use super::transactions::EndingTransactions;
 use super::{
     ClaimedFence, Core, CoreResponse, Effects, OutboundMessage, PersistRequest, Quarantine,
@@ -431,8 +431,7 @@ impl Core {
             true => self.stored_applied,
             false => self.raw.raft.raft_log.applied.min(index),
         };
-        let checkpoint = self.derived.checkpoint(&self.log.reader(), index, applied);
-        Some(checkpoint_at_level(checkpoint, self.feature_level))
+        Some(self.derived.checkpoint(&self.log.reader(), index, applied))
     }
 
     /// Advances the high watermark to raft's commit index. It does not wait for the entries to be
@@ -588,7 +587,6 @@ impl Core {
             state_machine: snapshot,
             ..derived.to_partial_checkpoint()
         });
-        let checkpoint = checkpoint_at_level(checkpoint, self.feature_level);
         self.files.store_checkpoint(&checkpoint)?;
         self.raw.mut_store().snapshot = checkpoint;
         if self.log.last_index() >= self.log.first_index() {

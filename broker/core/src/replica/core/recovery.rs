@@ -63,7 +63,7 @@ impl Core {
         let (index, term) = (log.last_index() + 1, uploads.last_epoch);
         config.disk.create_dir_all(to).map_err(io("create", to))?;
         let start = LogStart { first_index: index + 1, prev_term: term, next_offset: end_offset };
-        let (_, files) = config.create_log(to, start, files.names_log())?;
+        let (_, files) = config.create_log(to, start)?;
         files.store_checkpoint(&ReplicaCheckpoint {
             index,
             term,

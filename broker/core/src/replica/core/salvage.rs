@@ -52,8 +52,6 @@ pub(crate) struct SalvageContext {
 #[derive(Debug)]
 pub(crate) struct Salvage {
     log: DamagedLog,
-    /// Whether the copy's files name their log, so that the feature level allows that.
-    names_log: bool,
     compacted: Option<DamagedCompacted>,
     /// The state before the first entry of the new log.
     start: ReplicaCheckpoint,
@@ -104,7 +102,7 @@ impl Salvage {
     ) -> Result<Self, StorageError> {
         let named = files.named_logs()?;
         let log = DamagedLog::open(Arc::clone(files.disk()), files.dir(), &named)?;
-        let files = &files.clone().of_log(log.identity(), false);
+        let files = &files.clone().of_log(log.identity());
         let stored = own_state(files, context)?;
         let has_foreign_file = named.iter().any(|named| Some(*named) != log.identity());
         let needs_rewrite =
@@ -128,7 +126,6 @@ impl Salvage {
             LogStart { first_index: INITIAL_INDEX + 1, prev_term: INITIAL_TERM, next_offset: 0 };
         let mut salvage = Self {
             log,
-            names_log: !named.is_empty(),
             compacted: None,
             start: empty_checkpoint(start),
             state,

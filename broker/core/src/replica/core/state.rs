@@ -6,7 +6,6 @@
 use highwater_storage::{EntryMeta, LogReader};
 use highwater_wire::batch::BatchHeader;
 use highwater_wire::conditions::NAME_BYTES_MAX;
-use highwater_wire::feature_level;
 use highwater_wire::internal::ReplicaCheckpoint;
 
 use crate::replica::envelope::{EntryKind, MalformedEntry};
@@ -72,17 +71,6 @@ pub(crate) struct PartitionState {
     /// The highest append time in the log. Append times never decrease.
     pub(super) append_time_ms: i64,
     pub(super) digests: Digests,
-}
-
-/// Removes from a checkpoint what the cluster's feature level does not allow to be stored.
-pub(super) fn checkpoint_at_level(
-    mut checkpoint: ReplicaCheckpoint,
-    level: u32,
-) -> ReplicaCheckpoint {
-    if level < feature_level::DIGESTS {
-        checkpoint.digests.clear();
-    }
-    checkpoint
 }
 
 impl PartitionState {

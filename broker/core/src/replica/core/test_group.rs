@@ -340,7 +340,6 @@ impl Group {
             bodies.into_iter().map(|body| Proposal { token: self.next_token(), body }).collect();
         let tokens = proposals.iter().map(|proposal| proposal.token).collect();
         self.call(replica, |core, effects| {
-            core.set_feature_level(u32::MAX);
             core.propose(proposals, 1, effects);
         });
         tokens

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_wire::batch::{BatchView, MarkerBatch};
-use highwater_wire::feature_level;
 use raft::eraftpb::MessageType;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -95,7 +94,6 @@ impl World {
         let proposals: Vec<_> = bodies.into_iter().map(proposal).collect();
         let (tokens, now_ms) = (proposals.iter().map(|it| it.token).collect(), self.now_ms);
         self.group.call(replica, |core, effects| {
-            core.set_feature_level(feature_level::TRANSACTIONS);
             core.propose(proposals, now_ms, effects);
         });
         tokens

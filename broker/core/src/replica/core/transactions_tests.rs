@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use highwater_storage::EntryMeta;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_wire::feature_level;
 use highwater_wire::v1::Acks;
 use prost::Message as _;
 
@@ -24,9 +23,7 @@ use crate::replica::state::transactions::{MARKERS_MAX, OPEN_TRANSACTIONS_MAX};
 use crate::replica::state::visibility::Visibility;
 
 fn group(replicas: u64) -> Group {
-    let mut group = Group::with_size(replicas, 0);
-    group.call(1, |core, _| core.set_feature_level(feature_level::TRANSACTIONS));
-    group
+    Group::with_size(replicas, 0)
 }
 
 /// Returns a batch of one record for transaction `number`.
@@ -67,15 +64,6 @@ fn outcome(group: &mut Group, body: ProposalBody) -> &'static str {
 
 fn end(group: &mut Group, marker: Marker) -> &'static str {
     outcome(group, marker_proposal(marker, None))
-}
-
-#[test]
-fn nothing_transactional_is_written_below_its_feature_level() {
-    let mut group = group(1);
-    group.call(1, |core, _| core.set_feature_level(feature_level::TRANSACTIONS - 1));
-    assert_eq!(outcome(&mut group, batch(7, 0, 0, 1)), "NOT_READY");
-    assert_eq!(end(&mut group, abort(7, 0, 1)), "NOT_READY");
-    assert_eq!(group.core(1).view().log_end_offset, 0);
 }
 
 #[test]

@@ -89,7 +89,7 @@ pub(in crate::replica) fn new_worker(
         heartbeats: Arc::clone(heartbeats),
         liveness: Liveness::default(),
         election_ticks: config.election_ticks,
-        feature_level: 1,
+        feature_level: highwater_wire::feature_level::MIN,
         ticks: 0,
         shared_ticks: Arc::default(),
         quarantines: Arc::default(),

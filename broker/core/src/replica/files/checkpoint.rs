@@ -12,7 +12,6 @@ use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use highwater_storage::{
@@ -49,19 +48,17 @@ pub struct ReplicaFiles {
     write_lock: Arc<Mutex<()>>,
     /// Once this is known, a file that names another log is corrupt.
     log_identity: Option<u64>,
-    /// Whether the files that any clone writes name the log.
-    names_log: Arc<AtomicBool>,
 }
 
 impl ReplicaFiles {
     pub fn new(disk: Arc<dyn Disk>, dir: &Path) -> Self {
-        let (stored, write_lock, names_log) = Default::default();
-        Self { disk, dir: dir.to_owned(), stored, write_lock, log_identity: None, names_log }
+        let (stored, write_lock) = Default::default();
+        Self { disk, dir: dir.to_owned(), stored, write_lock, log_identity: None }
     }
 
     /// Makes these the files of the log with this identity.
-    pub(crate) fn of_log(self, log_identity: Option<u64>, names_log: bool) -> Self {
-        Self { log_identity, names_log: Arc::new(names_log.into()), ..self }
+    pub(crate) fn of_log(self, log_identity: Option<u64>) -> Self {
+        Self { log_identity, ..self }
     }
 
     /// Like [`Self::of_log`], for a replica that exists. Fails if it had another log.
@@ -71,16 +68,7 @@ impl ReplicaFiles {
             let detail = "its segments and its `replica` file belong to different logs".to_owned();
             return Err(StorageError::Corrupt { path: self.dir, index: 0, detail });
         }
-        Ok(self.of_log(Some(log.identity()), named.is_some()))
-    }
-
-    pub(crate) fn names_log(&self) -> bool {
-        self.names_log.load(Ordering::Relaxed)
-    }
-
-    /// Makes the files that are written from now on name the log.
-    pub(crate) fn start_naming_log(&self) {
-        self.names_log.store(true, Ordering::Relaxed);
+        Ok(self.of_log(Some(log.identity())))
     }
 
     /// Returns the log identity that the `replica` file and each checkpoint names, if it is intact.
@@ -322,7 +310,7 @@ impl ReplicaFiles {
 
     fn encode(&self, message: &impl Message) -> Vec<u8> {
         let mut body = message.encode_to_vec();
-        let owner = Owner { log_identity: self.log_identity.filter(|_| self.names_log()) };
+        let owner = Owner { log_identity: self.log_identity };
         body.extend(owner.encode_to_vec());
         body
     }

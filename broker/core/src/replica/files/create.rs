@@ -5,7 +5,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use highwater_storage::{Disk, StorageError, SyncedTree, UnsyncedDisk};
 
@@ -30,7 +29,6 @@ impl Engine {
     }
 
     /// Creates partition replicas with their epoch floors. Returns the groups that failed.
-    #[doc(hidden)]
     pub fn create_partitions(&self, replicas: Vec<NewPartition>) -> Vec<(u64, ReplicaError)> {
         let mut failures = Vec::new();
         let mut replicas = replicas.into_iter().peekable();
@@ -132,8 +130,7 @@ impl Engine {
         self.check_is_new(new)?;
         let config = self.core_config(new.group, &new.settings, None);
         let config = CoreConfig { disk: Arc::clone(disk), dir: dir.to_owned(), ..config };
-        let feature_level = self.inner.feature_level.load(Ordering::Acquire);
-        Ok(Core::write_files(&config, NewCore::from(new.clone()), floor, feature_level)?)
+        Ok(Core::write_files(&config, NewCore::from(new.clone()), floor)?)
     }
 }
 

@@ -11,7 +11,6 @@ use crate::replica::runtime::input::MaySync;
 impl PartitionHandle {
     /// Appends a batch with `quorum-fsync` if the log is as `expected`, and unless its producer's
     /// sequence or its idempotency key shows it to be a duplicate.
-    #[doc(hidden)]
     pub fn append_if(
         &self,
         batch: Bytes,
@@ -28,7 +27,6 @@ impl PartitionHandle {
     }
 
     /// Claims a fence, whose name must be valid. Returns once the claim is committed.
-    #[doc(hidden)]
     pub async fn claim_fence(&self, name: String) -> Result<ClaimedFence, BrokerError> {
         self.check_is_leader()?;
         match self.propose(ProposalBody::ClaimFence(name), MaySync::Yes).await {

@@ -12,7 +12,6 @@ use crate::replica::state::mirror::MirrorStatus;
 
 impl PartitionHandle {
     /// Confirms leadership, and returns where the mirror continues after all earlier proposals.
-    #[doc(hidden)]
     pub async fn mirror_position(&self) -> Result<MirrorPosition, BrokerError> {
         let confirmed = self.read_index().await?;
         let position = self.unconfirmed_mirror_position().await?;
@@ -23,7 +22,6 @@ impl PartitionHandle {
     }
 
     /// Returns the status after the last appended entry, without waking the Raft group.
-    #[doc(hidden)]
     pub async fn mirror_status(&self) -> Result<Option<MirrorStatus>, BrokerError> {
         Ok(self.unconfirmed_mirror_position().await?.status)
     }
@@ -36,14 +34,12 @@ impl PartitionHandle {
 
     /// Hands the partition over to clients. Once that is committed, returns the offset after the
     /// mirror's records. It can be repeated.
-    #[doc(hidden)]
     pub async fn stop_mirror(&self) -> Result<u64, BrokerError> {
         Ok(self.submit_append(ProposalBody::MirrorStop, MaySync::No)?.await?.base_offset)
     }
 
     /// Advances the log start offset to the source's, at most to the end of the log. Fails once the
     /// mirror has stopped, because clients' records may then have those offsets.
-    #[doc(hidden)]
     pub async fn trim_mirrored(&self, to_offset: u64) -> Result<u64, BrokerError> {
         self.check_is_leader()?;
         match self.propose(ProposalBody::MirrorTrim(to_offset), MaySync::No).await {

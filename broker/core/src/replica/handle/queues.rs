@@ -20,7 +20,6 @@ impl PartitionHandle {
     /// Queues changes to the partition's queues, only while this replica leads in `leader_epoch`.
     /// The ticket completes once they are committed. Any error but `OutcomeUnknown` means that
     /// nothing was appended.
-    #[doc(hidden)]
     pub fn append_queues(
         &self,
         entry: &QueuesEntry,
@@ -32,7 +31,6 @@ impl PartitionHandle {
     }
 
     /// Returns the state of the queues after the last appended entry.
-    #[doc(hidden)]
     pub fn queue_states(&self) -> impl Future<Output = Result<QueueStates, BrokerError>> + use<> {
         let (sender, response) = oneshot::channel();
         self.inbox.push(Input::Queues { group: self.shared.group, response: sender });
@@ -40,31 +38,26 @@ impl PartitionHandle {
     }
 
     /// Returns the offset below which compaction may have removed records.
-    #[doc(hidden)]
     pub fn compacted_end_offset(&self) -> u64 {
         self.shared.reader.compacted.end_offset()
     }
 
     /// Returns the offset below which compaction may have removed superseded records. The erasure of
     /// trimmed records also makes a compacted part, but removes no others.
-    #[doc(hidden)]
     pub fn cleaned_offset(&self) -> u64 {
         self.shared.reader.compacted.cleaned_to()
     }
 
-    #[doc(hidden)]
     pub fn replica_view(&self) -> ReplicaView {
         *self.shared.view.borrow()
     }
 
-    #[doc(hidden)]
     pub fn watch_replica_view(&self) -> watch::Receiver<ReplicaView> {
         self.shared.view.subscribe()
     }
 
     /// Returns a receiver of the leadership transfers that are about to start. It replaces any
     /// earlier receiver.
-    #[doc(hidden)]
     pub fn watch_transfers(&self) -> mpsc::Receiver<TransferNotice> {
         let (sender, notices) = mpsc::channel(1);
         *self.shared.transfer_notices.lock() = Some(sender);

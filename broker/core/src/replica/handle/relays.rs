@@ -10,7 +10,6 @@ use crate::replica::state::queue_relays::RelayOwner;
 
 impl PartitionHandle {
     /// Returns the owners of the relays that the partition remembers.
-    #[doc(hidden)]
     pub async fn relay_owners(&self) -> Result<Vec<RelayOwner>, BrokerError> {
         self.check_is_leader()?;
         let (sender, response) = oneshot::channel();
@@ -19,7 +18,6 @@ impl PartitionHandle {
     }
 
     /// Forgets these owners' relays, whose batches the caller must reject from now on.
-    #[doc(hidden)]
     pub async fn retire_relays(&self, owners: Vec<RelayOwner>) -> Result<(), BrokerError> {
         self.submit_append(ProposalBody::RetireRelays(owners), MaySync::No)?.await.map(drop)
     }

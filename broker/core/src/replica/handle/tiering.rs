@@ -11,20 +11,17 @@ use crate::replica::state::remote_pointer::RemotePointer;
 
 impl PartitionHandle {
     /// Returns the committed pointer. It is at least as new as any view that was read before.
-    #[doc(hidden)]
     pub fn remote_pointer(&self) -> Option<RemotePointer> {
         *self.shared.remote_pointer.lock()
     }
 
     /// Returns the first offset that is read from the local log.
-    #[doc(hidden)]
     pub fn local_start_offset(&self) -> u64 {
         self.shared.view.borrow().local_start_offset
     }
 
     /// Replaces the pointer, and returns `true` once that is applied locally. Returns `false` if the
     /// predecessor is not the current pointer.
-    #[doc(hidden)]
     pub async fn commit_remote(&self, change: RemoteChange) -> Result<bool, BrokerError> {
         self.check_is_leader()?;
         match self.propose(ProposalBody::Remote(Box::new(change)), MaySync::No).await {
@@ -34,7 +31,6 @@ impl PartitionHandle {
     }
 
     /// Returns what retention must know besides the manifest.
-    #[doc(hidden)]
     pub async fn retention_inputs(&self) -> Result<RetentionInputs, BrokerError> {
         self.check_is_leader()?;
         let (sender, response) = oneshot::channel();

@@ -17,13 +17,11 @@ use crate::replica::state::visibility::Visibility;
 impl PartitionHandle {
     /// Queues a marker. The ticket completes once the marker, or the original of a duplicate, is
     /// committed. It works on a full disk.
-    #[doc(hidden)]
     pub fn append_marker(&self, marker: Marker) -> Result<AppendTicket, BrokerError> {
         self.submit_marker(marker, None, None)
     }
 
     /// Like [`Self::append_marker`], only while this replica leads in `leader_epoch`.
-    #[doc(hidden)]
     pub fn append_marker_in_epoch(
         &self,
         marker: Marker,
@@ -34,13 +32,11 @@ impl PartitionHandle {
 
     /// Aborts a transaction that no coordinator knows. If it has ended in the meantime, nothing is
     /// appended and the ticket reports a duplicate.
-    #[doc(hidden)]
     pub fn abort_orphan(&self, open: OpenTransaction) -> Result<AppendTicket, BrokerError> {
         self.submit_marker(orphan_marker(open), Some(open.first_offset), None)
     }
 
     /// Like [`Self::abort_orphan`], only while this replica leads in `leader_epoch`.
-    #[doc(hidden)]
     pub fn abort_orphan_in_epoch(
         &self,
         open: OpenTransaction,
@@ -61,7 +57,6 @@ impl PartitionHandle {
 
     /// Whether the log has a batch of this producer and epoch that no marker follows. This reflects
     /// every append that has been responded to.
-    #[doc(hidden)]
     pub fn has_open_transaction(&self, producer: ProducerEpoch) -> bool {
         let is_open =
             |it: &UnstableTransaction| it.open.producer == producer && it.marker_offset.is_none();
@@ -69,7 +64,6 @@ impl PartitionHandle {
     }
 
     /// Returns the transactions that have committed batches and no committed marker, oldest first.
-    #[doc(hidden)]
     pub fn open_transactions(&self) -> Vec<OpenTransaction> {
         let high_watermark = self.high_watermark();
         let transactions = self.shared.transactions.lock();
@@ -79,7 +73,6 @@ impl PartitionHandle {
 
     /// Returns the producer and offsets of each transaction that overlaps `offsets`, and is aborted
     /// as of `view`. It may read from the disk.
-    #[doc(hidden)]
     pub fn aborted_transactions(
         &self,
         offsets: Range<u64>,
@@ -94,7 +87,6 @@ impl PartitionHandle {
     }
 
     /// Like [`Self::open_transactions`], once they are at least as recent as `view`.
-    #[doc(hidden)]
     pub async fn open_transactions_since(&self, view: &ReplicaView) -> Vec<OpenTransaction> {
         let mut published = self.shared.view.subscribe();
         let is_recent =
@@ -106,25 +98,21 @@ impl PartitionHandle {
 
     /// Returns the first offset of the oldest open transaction, or else the high watermark. It is
     /// never below the log start offset.
-    #[doc(hidden)]
     pub fn stable_offset(&self) -> u64 {
         self.shared.view.borrow().stable_offset
     }
 
     /// Returns the first offset that a reader cannot see yet, without confirming leadership.
-    #[doc(hidden)]
     pub fn readable_end_offset(&self, visibility: Visibility) -> u64 {
         visibility.end_offset(&self.shared.view.borrow())
     }
 
     /// Returns an offset from which the log has neither markers nor aborted records.
-    #[doc(hidden)]
     pub fn markers_end_offset(&self) -> u64 {
         self.shared.view.borrow().markers_end_offset
     }
 
     /// Describes every producer that this replica remembers, by ID.
-    #[doc(hidden)]
     pub async fn producers(&self) -> Result<Vec<ProducerDescription>, BrokerError> {
         self.check_in_service()?;
         let (sender, response) = oneshot::channel();

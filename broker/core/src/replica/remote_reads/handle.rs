@@ -54,7 +54,6 @@ impl PartitionHandle {
     }
 
     /// Downloads the committed manifest, if there is one.
-    #[doc(hidden)]
     pub async fn manifest(&self) -> Result<Option<Arc<Manifest>>, BrokerError> {
         if self.remote_pointer().is_none() {
             return Ok(None);
@@ -65,19 +64,16 @@ impl PartitionHandle {
 
     /// Describes the last object that a reader found missing or corrupt, until the same records are
     /// read successfully or deleted.
-    #[doc(hidden)]
     pub fn remote_damage(&self) -> Option<String> {
         self.shared.remote_log.get()?.damage()
     }
 
     /// Returns the offset at which that reader failed.
-    #[doc(hidden)]
     pub fn remote_damaged_offset(&self) -> Option<u64> {
         self.shared.remote_log.get()?.damaged_offset()
     }
 
     /// Withdraws the report of damage at `offset`, whose object has proved to be intact.
-    #[doc(hidden)]
     pub fn forget_remote_damage(&self, offset: u64) {
         if let Some(log) = self.shared.remote_log.get() {
             log.forget_damage(offset);
@@ -85,7 +81,6 @@ impl PartitionHandle {
     }
 
     /// Starts to download the records at the offset of a `NotCached` error.
-    #[doc(hidden)]
     pub fn download(&self, offset: u64) -> Download {
         let flight = self.remote_log().map(|log| log.demand(offset));
         Box::pin(async move { flight?.outcome().await.map_err(unavailable) })
@@ -176,7 +171,6 @@ impl PartitionHandle {
 
     /// Corrects a result of [`Self::epoch_end`], which reports that every epoch before the local
     /// segments ends where they begin.
-    #[doc(hidden)]
     pub async fn remote_epoch_end(&self, local: EpochEnd) -> Result<EpochEnd, BrokerError> {
         let epoch = local.leader_epoch;
         if self.shared.reader.log.start().prev_term <= epoch {
@@ -191,7 +185,6 @@ impl PartitionHandle {
     }
 
     /// Like [`Self::epoch_before`], but also exact for a remote record.
-    #[doc(hidden)]
     pub async fn remote_epoch_before(&self, offset: u64) -> Result<u64, BrokerError> {
         let local = self.epoch_before(offset);
         let Some(last) = offset.checked_sub(1).filter(|it| self.replica_view().is_remote(*it))

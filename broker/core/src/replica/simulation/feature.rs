@@ -25,8 +25,6 @@ use crate::replica::{PartitionHandle, PartitionSettings};
 
 /// A feature under test. Violations of its invariants panic.
 pub trait Feature {
-    /// Returns the feature level that the cluster runs at.
-    fn feature_level(&self) -> u32;
     /// Creates the feature's partitions and clients. `add_partition` returns a Raft group's ID.
     fn set_up(
         &mut self,

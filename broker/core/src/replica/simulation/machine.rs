@@ -56,8 +56,6 @@ pub(super) struct RunConfig {
     /// The number of nodes with an initial replica.
     pub(super) nodes: u64,
     pub(super) partitions: PerGroup<PartitionSettings>,
-    /// The cluster's feature level, if the run needs a particular one.
-    pub(super) feature_level: Option<u32>,
     pub(super) injected_bug: Option<InjectedBug>,
     pub(super) varies_workers: bool,
 }

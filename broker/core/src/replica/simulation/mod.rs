@@ -33,7 +33,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use highwater_wire::feature_level;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -140,11 +139,6 @@ impl World {
             kind,
             nodes,
             partitions: partitions.into_iter().collect(),
-            feature_level: match &feature {
-                Some(feature) => Some(feature.feature_level()),
-                // A leader depends on its followers' comparisons only from this level on.
-                None => seed.is_multiple_of(2).then_some(feature_level::DIGESTS),
-            },
             injected_bug: faults.injected_bug,
             varies_workers: faults.varies_workers,
         };

@@ -209,9 +209,6 @@ impl Process {
             let mut worker = new_worker(&config, &deps, number, inbox.clone());
             worker.next_tick = clock.monotonic()
                 + SLICE * u32::try_from(seed % SLICES_PER_TICK).expect("the value fits in u32");
-            if let Some(level) = run_config.feature_level {
-                inbox.push(Input::FeatureLevel(level));
-            }
             (number, SimulatedWorker { worker, inbox, syncing: None })
         };
         let numbers: BTreeSet<usize> =

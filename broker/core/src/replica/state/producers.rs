@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use highwater_wire::batch::{BatchHeader, sequence_add};
-use highwater_wire::feature_level;
 use highwater_wire::internal::{ProducedBatch, ProducerImage};
 
 use super::queue_relays::{QUEUE_RELAYS_MAX, RelayOwner};
@@ -25,8 +24,7 @@ pub const RELAY_PRODUCER_IDS: Range<i64> = (1 << 61)..(1 << 62);
 pub const RELAY_EPOCH: i16 = i16::MAX;
 /// Maximum relays without an owner per partition, which leaves room for other producers.
 const RELAYS_MAX: usize = PRODUCERS_MAX / 2;
-/// Further places from `feature_level::QUEUE_RELAYS` on, for schedules and for the relays that were waiting
-/// at the limit. Queues no longer use up these places then.
+/// Further places for schedules, in a table that a release before 0.4.0 has filled with the relays of queues.
 const RELAYS_RESERVED: usize = 2_000;
 
 /// Whether a producer is one of the broker's relays.
@@ -126,13 +124,12 @@ impl Producers {
 
     /// Fails if the batch would add a relay to a full table.
     #[inline]
-    pub fn check_room(&self, header: &BatchHeader, feature_level: u32) -> Result<(), BrokerError> {
+    pub fn check_room(&self, header: &BatchHeader) -> Result<(), BrokerError> {
         if !is_relay(header.producer_id, header.producer_epoch) || self.recorded(header).is_some() {
             return Ok(());
         }
         let (relays, limit) = match has_owner(header) {
             true => (self.queue_relays.len(), QUEUE_RELAYS_MAX),
-            false if feature_level < feature_level::QUEUE_RELAYS => (self.relays(), RELAYS_MAX),
             false => (self.relays(), RELAYS_MAX + RELAYS_RESERVED),
         };
         if relays + self.staged.range(RELAY_PRODUCER_IDS).count() < limit {
@@ -511,10 +508,10 @@ mod tests {
         assert!(Producers::from_proto(&producers.to_proto(), None) == producers);
         assert_eq!(producers.relay_owners(), [kept, deleted]);
         let newcomer = batch(new, 1 << 52);
-        assert!(producers.check_room(&newcomer, feature_level::QUEUE_RELAYS).is_err());
-        assert!(producers.check_room(&batch(kept, 0), feature_level::QUEUE_RELAYS).is_ok());
+        assert!(producers.check_room(&newcomer).is_err());
+        assert!(producers.check_room(&batch(kept, 0)).is_ok());
         producers.retire_relays(&[deleted]);
-        assert!(producers.check_room(&newcomer, feature_level::QUEUE_RELAYS).is_ok());
+        assert!(producers.check_room(&newcomer).is_ok());
         assert_eq!(producers.relay_owners(), [kept]);
         assert!(producers.check(&batch(kept, 0)).unwrap().is_some());
     }
@@ -528,7 +525,6 @@ mod tests {
             record(&mut producers, &batch, (index, 1, index, 0));
         }
         let waiting = batches.next().unwrap();
-        assert!(producers.check_room(&waiting, feature_level::QUEUE_RELAYS - 1).is_err());
-        assert!(producers.check_room(&waiting, feature_level::QUEUE_RELAYS).is_ok());
+        assert!(producers.check_room(&waiting).is_ok());
     }
 }

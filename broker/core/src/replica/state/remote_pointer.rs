@@ -32,7 +32,6 @@ pub struct RemotePointer {
 
 impl RemotePointer {
     /// Returns the pointer to `manifest`, which is stored as `name`.
-    #[doc(hidden)]
     pub fn for_manifest(name: Name, manifest: &Manifest, local_start_offset: u64) -> Self {
         let (first, log_start) = (manifest.objects.first(), manifest.log_start_offset);
         let times = || manifest.objects.iter().map(|object| object.last_append_time_ms);

@@ -24,10 +24,6 @@ impl Catalog for Topics {
     fn metadata_index(&self) -> u64 {
         0
     }
-
-    fn stores_kafka_members(&self) -> bool {
-        true
-    }
 }
 
 #[derive(Default)]

@@ -172,9 +172,6 @@ fn updated_spec(
         consumer.pattern = request.pattern.clone().unwrap_or(consumer.pattern);
         consumer.named_topics = BTreeSet::new();
         if !consumer.pattern.is_empty() {
-            if !context.catalog.stores_kafka_members() {
-                return Err(MemberError::PatternNeedsUpgrade);
-            }
             let regex = pattern::compile(&consumer.pattern).map_err(MemberError::InvalidPattern)?;
             let matched = context
                 .catalog

@@ -14,7 +14,6 @@ use super::super::records;
 use super::{GroupState, PendingOutput};
 use crate::error::{BrokerError, CapacityLimit};
 
-const UPGRADE_PENDING: &str = "has members that use Kafka's classic protocol, which can share a group with others only after 'broker-cli cluster finalize'";
 const CUSTOM_ASSIGNOR: &str = "has classic members that are not consumers or use a custom assignor; stop them first, or use another group";
 const MEMBER_ID_TAKEN: &str = "has a classic member with this member id";
 
@@ -35,9 +34,6 @@ impl GroupState {
         spec: JoinSpec,
         members_max: usize,
     ) -> Result<(), JoinRejection> {
-        if !self.classic.is_empty() && !context.catalog.stores_kafka_members() {
-            return Err(JoinRejection::Incompatible(UPGRADE_PENDING));
-        }
         if !self.classic.can_be_managed() {
             return Err(JoinRejection::Incompatible(CUSTOM_ASSIGNOR));
         }
@@ -108,7 +104,7 @@ impl GroupState {
         }
         let members_max = options.members_max;
         if self.classic.is_managed() {
-            if !request.can_be_managed() || !context.catalog.stores_kafka_members() {
+            if !request.can_be_managed() {
                 output.respond(reply_to, Ok(Reply::Error(ClassicError::InconsistentProtocol)));
                 return Ok(());
             }

@@ -24,7 +24,6 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use highwater_wire::batch::BatchHeader;
-use highwater_wire::feature_level;
 use highwater_wire::internal::MirrorControllerStatus;
 use highwater_wire::v1::Acks;
 use parking_lot::{Mutex, MutexGuard};
@@ -326,10 +325,6 @@ impl Simulation {
 }
 
 impl Feature for Simulation {
-    fn feature_level(&self) -> u32 {
-        feature_level::MIRRORS
-    }
-
     fn set_up(
         &mut self,
         random: &mut SmallRng,

@@ -57,7 +57,7 @@ impl TargetModel {
         let mirror =
             Arc::new(MirrorView { patterns, is_discovering: true, ..MirrorView::default() });
         let (topics, unused_raft_groups, leaders, tickets, offsets, delayed) = Default::default();
-        let local = LocalMirror { mirror, topics, can_record: true };
+        let local = LocalMirror { mirror, topics };
         Self { local, unused_raft_groups, leaders, tickets, offsets, delayed, last_block: 0 }
     }
 

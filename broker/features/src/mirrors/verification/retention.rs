@@ -60,19 +60,13 @@ fn amount(setting: &SuspendedSetting) -> String {
     setting.offsets.map_or_else(unknown, |count| Count::new(count, false).of("offset"))
 }
 
-/// Reports the settings that a switch would replace, or that would delete records if it cannot.
+/// Reports the settings that a switch would replace.
 pub(super) fn pending(evidence: &Evidence<'_>, topic: &LocalTopic) -> Vec<MirrorFinding> {
     let finding = |setting: SuspendedSetting| {
         let SuspendedSetting { topic, key, value, replacement, offsets, .. } = &setting;
         let effect = format!("has {key}={value}, which would delete {} at once", amount(&setting));
-        let finding = match evidence.local.can_record {
-            true => {
-                let predicate = format!("{effect}, so a switch sets it to {replacement}");
-                Kind::RetentionSuspended.about(SETTING, topic, predicate)
-            }
-            false => Kind::RetentionDeletes.about(SETTING, topic, effect),
-        };
-        with_count(finding, *offsets)
+        let predicate = format!("{effect}, so a switch sets it to {replacement}");
+        with_count(Kind::RetentionSuspended.about(SETTING, topic, predicate), *offsets)
     };
     destructive_settings(topic, evidence.reports).into_iter().map(finding).collect()
 }

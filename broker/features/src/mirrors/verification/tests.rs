@@ -37,7 +37,7 @@ pub(in crate::mirrors) fn mirror_of(topics: &[(&str, &[GroupId])]) -> LocalMirro
     let patterns = TopicPatterns::new(vec!["*".into()]).unwrap();
     let mirror = Arc::new(MirrorView { patterns, is_discovering: true, ..MirrorView::default() });
     let topics = topics.iter().map(|(name, groups)| ((*name).to_owned(), topic_of(name, groups)));
-    LocalMirror { mirror, topics: topics.collect(), can_record: true }
+    LocalMirror { mirror, topics: topics.collect() }
 }
 
 struct Sites {
@@ -91,7 +91,7 @@ impl Sites {
 
     /// Saves what a controller would, and then starts a new one that cannot reach the source.
     fn lose_source_and_leader(&mut self) {
-        let survey = self.status.survey.take().filter(|_| self.local.can_record);
+        let survey = self.status.survey.take();
         let mirror = Arc::make_mut(&mut self.local.mirror);
         mirror.recovery_point_ms = self.status.recovery_point_ms;
         mirror.survey = survey.map(Arc::new).or(mirror.survey.take());
@@ -196,16 +196,6 @@ fn what_a_leader_saw_of_the_source_outlives_the_failover() {
 }
 
 #[test]
-fn below_feature_level_eight_nothing_is_stored_and_the_loss_is_unknown() {
-    let mut sites = Sites::new();
-    sites.local.can_record = false;
-    sites.lose_source_and_leader();
-    let stop = sites.evidence().failover(None);
-    assert!(stop.record.is_none() && stop.survey.is_none());
-    assert_eq!(sites.findings(""), ["!source_unreadable", "unchecked"]);
-}
-
-#[test]
 fn repeated_promotion_fails_only_if_its_own_topics_lack_events() {
     let mut sites = Sites::new();
     sites.source(1).end_offset = 12;
@@ -249,8 +239,6 @@ fn setting_is_suspended_if_it_deletes_records_or_may() {
     assert_eq!(keys(None, Some(0), 1), ["retention.ms=-1", "remote.log.delete.on.disable=false"]);
     assert_eq!(keys(Some(0), Some(4), 0), ["retention.bytes=-1"]);
     assert_eq!(sites.findings(""), ["retention_suspended a 4"]);
-    sites.local.can_record = false;
-    assert_eq!(sites.findings(""), ["!retention_deletes a 4"]);
 }
 
 #[test]

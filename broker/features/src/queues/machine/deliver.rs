@@ -224,15 +224,13 @@ impl Queue {
             let unclaimed = self.abandon(offsets);
             unclaimed.ranges().for_each(|range| self.pending.acknowledged.insert(range));
             self.pending.has_gaps |= !unclaimed.is_empty();
-            if self.context.stores_locks {
-                let mut found = Exclusions::default();
-                for range in unclaimed.ranges() {
-                    found.insert_missing(range, missing, self.state.has_always_held);
-                }
-                let tally = found.tally(0..u64::MAX);
-                self.pending.skipped = self.pending.skipped + tally;
-                self.count_lost(tally.lost);
+            let mut found = Exclusions::default();
+            for range in unclaimed.ranges() {
+                found.insert_missing(range, missing, self.state.has_always_held);
             }
+            let tally = found.tally(0..u64::MAX);
+            self.pending.skipped = self.pending.skipped + tally;
+            self.count_lost(tally.lost);
         }
     }
 

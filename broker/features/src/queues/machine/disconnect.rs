@@ -38,9 +38,7 @@ impl Queue {
                 }
                 Disconnect::Lost => self.fail(offset, Failure::WorkerLost),
                 Disconnect::Silent => {
-                    if self.context.stores_locks
-                        && !self.is_disputable(offset, self.locks[&offset].stamp)
-                    {
+                    if !self.is_disputable(offset, self.locks[&offset].stamp) {
                         self.set_durability(offset, Durability::Stored);
                     }
                 }
@@ -89,7 +87,7 @@ impl Queue {
 
     /// A limit of one delivery promises that no message is handled twice.
     pub(super) fn may_extend_limit(&self) -> bool {
-        self.context.stores_outages && self.definition.settings.max_deliveries > 1
+        self.definition.settings.max_deliveries > 1
     }
 
     /// Returns the number of failures that exhaust the message.

@@ -289,9 +289,8 @@ impl Queue {
         offsets.ranges().any(|range| self.locks.range(range).next().is_some())
     }
 
-    /// Adds to the next entry's counts if the feature level allows that, and returns by how much.
+    /// Adds to the next entry's counts, and returns by how much.
     fn count_excluded(&mut self, tally: Tally) -> u64 {
-        let tally = if self.context.stores_locks { tally } else { Tally::default() };
         self.pending.excluded = self.pending.excluded + tally;
         self.count_lost(tally.lost);
         tally.total()

@@ -220,9 +220,6 @@ impl Queue {
     /// stored, and nothing is known to have gone wrong if it expires.
     fn suspend(&mut self, offset: u64) {
         let (now, duration) = (self.now(), self.definition.settings.lock);
-        if !self.context.stores_locks {
-            return self.release(offset, duration);
-        }
         let Some(lock) = self.locks.get_mut(&offset) else { return };
         lock.worker = Worker::request(&lock.worker.name);
         (lock.orphan, lock.reliance) = (None, duration.max(lock.reliance));

@@ -23,7 +23,7 @@ fn millis(duration: Duration) -> u32 {
 impl Queue {
     /// Returns whether the worker's locks are stored before it is told of them.
     pub(super) fn stores_locks_of(&self, worker: &Worker) -> bool {
-        self.context.stores_locks && worker.kind == WorkerKind::Request
+        worker.kind == WorkerKind::Request
     }
 
     /// Makes the next entry store the message's lock, or that it has no stored lock.

@@ -116,7 +116,7 @@ impl TestPartition {
     /// Creates a partition with one started queue, whose settings `configure` changes.
     pub(super) fn new(configure: impl FnOnce(&mut QueueSettings)) -> Self {
         let definitions =
-            Definitions { feature_level: feature_level::OUTAGES, ..Definitions::default() };
+            Definitions { feature_level: feature_level::MIN, ..Definitions::default() };
         let takeover = Takeover { leader_epoch: 1, ..Takeover::default() };
         let (stored, now, log) = Default::default();
         let mut partition = Self {

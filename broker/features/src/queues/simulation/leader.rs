@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_wire::batch::{BatchView, RecordView};
-use highwater_wire::feature_level;
 use highwater_wire::internal::{QueueHandOff, QueuesEntry};
 use rand::RngExt;
 
@@ -512,9 +511,7 @@ impl Running {
                     .collect();
                 let letters: Vec<_> = letters.into_iter().zip(originals).collect();
                 let origin = Origin { queue: queue.definition(), topic: "jobs", partition: 0 };
-                let batch = origin
-                    .batch(&route, &letters, true, feature_level::FAILURE_TIME, 0)
-                    .expect("the letters fit");
+                let batch = origin.batch(&route, &letters, true, 0).expect("the letters fit");
                 let attempt = context.next_id();
                 self.attempts.insert(id, (attempt, cluster.after(300..600)));
                 let from = Address::Node(self.node);

@@ -299,10 +299,6 @@ impl Simulation {
 }
 
 impl Feature for Simulation {
-    fn feature_level(&self) -> u32 {
-        feature_level::OUTAGES
-    }
-
     fn set_up(
         &mut self,
         random: &mut SmallRng,

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_wire::batch::BatchView;
-use highwater_wire::feature_level;
 use highwater_wire::internal::call_schedule_coordinator_request::Request;
 use highwater_wire::schedule::TIME_HEADER;
 use highwater_wire::timestamp;
@@ -182,10 +181,6 @@ impl Simulation {
 }
 
 impl Feature for Simulation {
-    fn feature_level(&self) -> u32 {
-        feature_level::RECURRING
-    }
-
     fn set_up(
         &mut self,
         random: &mut SmallRng,

@@ -12,7 +12,6 @@ mod tests;
 
 use std::time::Duration;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::CallSchemaRegistryResponse;
 use highwater_wire::internal::call_schema_registry_request::Request;
 use highwater_wire::v1::{self, CompatibilityLevel};
@@ -110,10 +109,6 @@ impl Simulation {
 }
 
 impl Feature for Simulation {
-    fn feature_level(&self) -> u32 {
-        feature_level::SCHEMAS
-    }
-
     fn set_up(
         &mut self,
         random: &mut SmallRng,

@@ -11,7 +11,6 @@ use highwater_wire::v1::CompatibilityLevel;
 
 use super::leader::{Leader, corrupt};
 use super::{Bug, Context, Message, Operation, Outcome, TIMEOUT};
-use crate::cluster::FEATURE_LEVEL;
 use crate::coordinator::simulation::Actor;
 use crate::error::BrokerError;
 use crate::replica::simulation::{Address, Cluster};
@@ -83,7 +82,7 @@ impl Node {
             Operation::Resolve(id) => Err(self.resolve(*id)),
             Operation::Delete(request) => Ok(Request::Delete(request.clone())),
             Operation::Register(request) => {
-                match self.local.prepare(request, ImportSource::Highwater, FEATURE_LEVEL) {
+                match self.local.prepare(request, ImportSource::Highwater) {
                     Ok(Prepared::New(registration)) => Ok(Request::Register(registration)),
                     Ok(Prepared::Existing(version)) => Err(Ok(Some(version))),
                     Err(error) => Err(Err(error.reason())),

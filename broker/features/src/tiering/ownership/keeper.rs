@@ -36,8 +36,8 @@ const LISTINGS_MAX: usize = 4;
 pub(in crate::tiering) trait ClaimHost: Send + Sync {
     /// Returns the monotonic time.
     fn now(&self) -> Duration;
-    /// Returns this node's copy, or `None` below the feature level of claims.
-    fn ownership(&self) -> Option<Arc<Ownership>>;
+    /// Returns this node's copy.
+    fn ownership(&self) -> Arc<Ownership>;
     /// Waits until this node's copy has every earlier change.
     fn confirm(&self) -> BoxFuture<'_, Result<(), BrokerError>>;
     /// Commits a change, and waits until this node's copy has it.
@@ -97,8 +97,7 @@ struct Survey {
     at: Duration,
     keys: Vec<String>,
     greatest: Option<Claim>,
-    /// `None` below the feature level of claims.
-    ownership: Option<Arc<Ownership>>,
+    ownership: Arc<Ownership>,
     verdict: Verdict,
 }
 
@@ -149,10 +148,7 @@ impl Keeper {
         intent: Intent,
     ) -> Result<Standing, TieringError> {
         let survey = self.survey(host).await?;
-        let Some(ownership) = survey.ownership.as_deref() else {
-            // Only a cluster at a later feature level writes claims.
-            return Ok(if survey.greatest.is_none() { Standing::Owner } else { Standing::Lost });
-        };
+        let ownership = &*survey.ownership;
         let occasion = match (intent, survey.verdict) {
             (Intent::Observe, Verdict::Held(_)) => return Ok(Standing::Owner),
             (Intent::Observe, Verdict::Lost(_)) => return Ok(Standing::Lost),
@@ -184,13 +180,11 @@ impl Keeper {
             let listing = self.config.store.list(&self.directory).await?;
             let keys: Vec<String> = listing.into_iter().map(|object| object.key).collect();
             let greatest = keys.iter().filter_map(|key| Claim::parse(key)).max();
-            let known = ownership.clone().unwrap_or_default();
-            let verdict = judge(&known, greatest, self.config.start_index);
+            let verdict = judge(&ownership, greatest, self.config.start_index);
             let is_settled = match verdict {
                 Verdict::Held(_) => true,
-                Verdict::Unclaimed => ownership.is_none(),
-                Verdict::Lost(_) => known.lost_to.is_some(),
-                Verdict::Inherited(_) | Verdict::Missing(_) => false,
+                Verdict::Lost(_) => ownership.lost_to.is_some(),
+                Verdict::Unclaimed | Verdict::Inherited(_) | Verdict::Missing(_) => false,
             };
             if !is_settled {
                 // A claim is committed before it is written, so this learns all listed own ones.
@@ -323,7 +317,7 @@ impl Keeper {
                 let own = OwnClaim { claim, index: 0, node_id, check_interval_ms };
                 host.change(OwnershipChange::Add(own)).await?;
                 // Another node has been faster. An uncommitted claim would look like a copy's.
-                if !host.ownership().is_some_and(|ownership| is_added(&ownership, claim)) {
+                if !is_added(&host.ownership(), claim) {
                     return Ok(Standing::Claimed);
                 }
             }

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use highwater_wire::feature_level;
 use parking_lot::Mutex;
 use rand::RngExt;
 
@@ -46,18 +45,11 @@ pub(super) struct Tenure {
     pub(super) handovers: u64,
     /// The Unix time of the last of those, in milliseconds.
     pub(super) handed_over_ms: i64,
-    /// Whether the feature level allows `superseded` objects.
-    pub(super) may_store_lists: bool,
 }
 
 impl Tenure {
-    /// `ownership` is `None` below the feature level of claims.
-    pub(super) fn new(ownership: Option<&Ownership>) -> Self {
-        ownership.map_or_else(Self::default, |ownership| Self {
-            handovers: ownership.handovers(),
-            handed_over_ms: ownership.handed_over_ms,
-            may_store_lists: true,
-        })
+    pub(super) fn new(ownership: &Ownership) -> Self {
+        Self { handovers: ownership.handovers(), handed_over_ms: ownership.handed_over_ms }
     }
 }
 
@@ -78,18 +70,13 @@ struct NodeClaimHost<'a> {
     clock: &'a dyn Clock,
 }
 
-fn ownership_of(node: &Node) -> Option<Arc<Ownership>> {
-    let view = node.shared_view();
-    (view.feature_level >= feature_level::OWNERSHIP).then(|| Arc::clone(view.tiering.ownership()))
-}
-
 impl ClaimHost for NodeClaimHost<'_> {
     fn now(&self) -> Duration {
         self.clock.monotonic()
     }
 
-    fn ownership(&self) -> Option<Arc<Ownership>> {
-        ownership_of(self.node)
+    fn ownership(&self) -> Arc<Ownership> {
+        Arc::clone(self.node.shared_view().tiering.ownership())
     }
 
     fn confirm(&self) -> BoxFuture<'_, Result<(), BrokerError>> {
@@ -157,17 +144,13 @@ impl Shared {
     }
 
     pub(super) fn tenure(&self) -> Tenure {
-        Tenure::new(ownership_of(&self.node).as_deref())
+        Tenure::new(self.node.shared_view().tiering.ownership())
     }
 
     /// Describes what bars this node from changing the store, unless the metadata says it.
     pub(super) fn node_problem(&self) -> Option<&'static str> {
         let standing = *self.claims.standing.lock();
-        match standing? {
-            Standing::Missing if !self.is_disowned() => Some(CLAIM_MISSING),
-            Standing::Lost if ownership_of(&self.node).is_none() => Some(NOT_OWNER),
-            _ => None,
-        }
+        (matches!(standing?, Standing::Missing) && !self.is_disowned()).then_some(CLAIM_MISSING)
     }
 
     fn check_interval(&self) -> Duration {

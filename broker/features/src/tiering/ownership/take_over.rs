@@ -5,13 +5,12 @@ use std::ops::Range;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
 use highwater_remote::format::{Kind, Manifest, Name, topic_directory};
-use highwater_wire::feature_level;
 use highwater_wire::v1;
 
 use super::keeper::{Intent, Standing};
 use super::{LISTING_AGE_MAX, NodeClaimHost};
 use crate::cluster::Node;
-use crate::error::{BrokerError, check_feature_level};
+use crate::error::BrokerError;
 use crate::tiering::policy::{Mode, Policy};
 use crate::tiering::{Shared, Tiering, TieringError};
 
@@ -112,11 +111,6 @@ impl Tiering {
             |why: String| BrokerError::InvalidArgument { field: "remote.url".into(), why };
         let unset = || invalid("it is not set, so the node has no store to take over".into());
         let shared = self.shared.as_deref().ok_or_else(unset)?;
-        check_feature_level(
-            "taking over the store",
-            feature_level::OWNERSHIP,
-            self.node.feature_level(),
-        )?;
         shared.check_url().map_err(|error| invalid(error.to_string()))?;
         Ok(shared)
     }

@@ -309,8 +309,7 @@ impl Copies {
     pub(super) fn inform(&mut self, cluster: &Cluster<'_>, leader: &Leader) {
         let process = self.sites[&ORIGINAL].processes.get(&leader.node);
         let is_owner = process.is_some_and(|it| it.is_owner_until >= Some(cluster.now()));
-        let ownership = process.and_then(|it| it.metadata.ownership());
-        let tenure = Tenure::new(ownership.as_deref());
+        let tenure = process.map(|it| Tenure::new(&it.metadata.ownership())).unwrap_or_default();
         if leader.set_ownership(is_owner || self.bug == Some(Bug::UploaderIgnoresOwner), tenure)
             && !leader.is_deposed()
         {

@@ -75,8 +75,8 @@ impl ClaimHost for MetadataClient {
         self.conditions.lock().now
     }
 
-    fn ownership(&self) -> Option<Arc<Ownership>> {
-        Some(Arc::clone(&self.view.lock()))
+    fn ownership(&self) -> Arc<Ownership> {
+        Arc::clone(&self.view.lock())
     }
 
     fn confirm(&self) -> BoxFuture<'_, Result<(), BrokerError>> {

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_remote::{Fault, MemoryStore, Operation};
-use highwater_wire::feature_level;
 use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -183,10 +182,6 @@ impl Simulation {
 }
 
 impl Feature for Simulation {
-    fn feature_level(&self) -> u32 {
-        feature_level::TIERING
-    }
-
     fn set_up(
         &mut self,
         random: &mut SmallRng,

@@ -133,10 +133,6 @@ impl Recoveries {
 }
 
 impl Feature for Recoveries {
-    fn feature_level(&self) -> u32 {
-        self.tiering.feature_level()
-    }
-
     fn set_up(
         &mut self,
         random: &mut SmallRng,

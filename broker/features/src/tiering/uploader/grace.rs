@@ -67,7 +67,7 @@ impl Uploader {
             return Ok(());
         };
         let (tenure, delay_ms) = (self.host.tenure(), self.timing.delete_after_ms);
-        let is_stored = tenure.may_store_lists && delay_ms >= STORED_DELAY_MS_MIN;
+        let is_stored = delay_ms >= STORED_DELAY_MS_MIN;
         let key = Superseded::key(&self.directory.path);
         if is_stored && self.superseded.is_none() {
             self.superseded = match self.directory.store.get(&key).await {

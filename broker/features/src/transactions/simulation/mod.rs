@@ -20,7 +20,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_wire::feature_level;
 use highwater_wire::internal::TransactionsImage;
 use highwater_wire::v1::Acks;
 use rand::RngExt;
@@ -287,10 +286,6 @@ impl Simulation {
 }
 
 impl Feature for Simulation {
-    fn feature_level(&self) -> u32 {
-        feature_level::TRANSACTIONS
-    }
-
     fn set_up(
         &mut self,
         random: &mut SmallRng,

@@ -71,7 +71,7 @@ pub(super) struct Linked {
     pub(super) modifiers: HashMap<String, Keyword>,
     /// By full name, for the declarations of all files that have an edition.
     pub(super) features: HashMap<String, Features>,
-    /// What a node below feature level 7 would reject.
+    /// Syntax that not every parser accepts.
     pub(super) new_syntax: Option<&'static str>,
 }
 

@@ -14,12 +14,10 @@ pub(super) struct Method<Request, Response> {
 }
 
 macro_rules! define_methods {
-    ($($_section:ident {
-        $($name:ident($request:ty) -> $response:ty = $path:literal $(, $_client:expr)+;)*
-    })*) => {$($(
+    ($($name:ident($request:ty) -> $response:ty = $path:literal $(, $_client:expr)+;)*) => {$(
         pub(super) const fn $name() -> Method<$request, $response> {
             Method { path: concat!("/highwater.internal.v1.", $path), signature: PhantomData }
         }
-    )*)*};
+    )*};
 }
 highwater_broker_core::with_peer_calls!(define_methods);

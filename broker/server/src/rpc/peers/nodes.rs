@@ -182,12 +182,6 @@ impl NodeService {
     }
 
     fn register_partition_methods(members: &mut MemberMethods<'_>) {
-        members.serve(node_methods::forward_produce(), |this, request| async move {
-            this.service().produce().produce_for_node(&this.in_flight, request).await
-        });
-        members.serve(node_methods::forward_conditional_produce(), |this, request| async move {
-            this.service().produce().produce_if_for_node(&this.in_flight, request).await
-        });
         members.serve(node_methods::forward_batches(), |this, request| async move {
             let results =
                 this.service().produce().produce_bundle_for_node(&this.in_flight, request);

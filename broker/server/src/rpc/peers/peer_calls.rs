@@ -113,23 +113,6 @@ impl GrpcPeerCalls {
         decode(address, response)
     }
 
-    /// Calls a method that older nodes lack, so that the caller can fall back to another.
-    async fn call_if_known<Resp: Message + Default>(
-        &self,
-        address: &str,
-        method: &'static str,
-        request: impl Message + 'static,
-        wait: Duration,
-    ) -> Result<Resp, PeerError> {
-        let channel = self.channel(address, ExpectedPeer::Known)?;
-        match self.exchange(channel, method, AnyMessage::new(request), wait).await {
-            Err(status) if status.code() == tonic::Code::Unimplemented => {
-                Err(PeerError::unimplemented(address))
-            }
-            response => decode(address, response),
-        }
-    }
-
     /// Calls a leader. One that accepts no connection counts as no leader, so that the request
     /// waits for its successor.
     async fn call_leader<Resp: Message + Default>(
@@ -282,16 +265,14 @@ fn apply<T>(wait: fn(&T) -> Duration, request: &T) -> Duration {
 }
 
 macro_rules! implement_calls {
-    ($($_section:ident {
-        $($name:ident($request:ty) -> $response:ty = $_path:literal, $send:ident $(, $wait:expr)?;)*
-    })*) => {
+    ($($name:ident($request:ty) -> $response:ty = $_path:literal, $send:ident $(, $wait:expr)?;)*) => {
         #[async_trait]
-        impl PeerCalls for GrpcPeerCalls {$($(
+        impl PeerCalls for GrpcPeerCalls {$(
             async fn $name(&self, address: &str, request: $request) -> Result<$response, PeerError> {
                 let wait = Duration::ZERO $(+ apply($wait, &request))?;
                 self.$send(address, node_methods::$name().path, request, wait).await
             }
-        )*)*}
+        )*}
     };
 }
 highwater_broker_core::with_peer_calls!(implement_calls);
@@ -316,7 +297,7 @@ mod tests {
 
         for error in [
             calls.propose_metadata(&address, Default::default()).await.unwrap_err(),
-            calls.forward_produce(&address, Default::default()).await.unwrap_err(),
+            calls.forward_claim_fence(&address, Default::default()).await.unwrap_err(),
             calls.forward_commit_offsets(&address, Default::default()).await.unwrap_err(),
             calls.call_queue(&address, Default::default()).await.unwrap_err(),
         ] {

@@ -8,7 +8,7 @@ use highwater_wire::internal::NodeImage;
 
 use super::dial::Dialer;
 use super::probe::{PeerReport, ProbeError};
-use crate::cluster::{FEATURE_LEVEL, StartError};
+use crate::cluster::{FEATURE_LEVEL, StartError, check_version};
 use crate::config::{Config, InternalTlsMode, TlsStage};
 use crate::env::Tasks;
 use crate::net::NodeTls;
@@ -53,6 +53,7 @@ impl<'a> Preflight<'a> {
     /// node that could not be compared.
     pub(crate) fn check(&self) -> Result<Vec<String>, StartError> {
         self.check_feature_level()?;
+        self.check_versions()?;
         self.check_node_id()?;
         self.check_authorization()?;
         self.check_client_tls()?;
@@ -64,6 +65,13 @@ impl<'a> Preflight<'a> {
             }
         }
         Ok(warnings)
+    }
+
+    /// Fails if another node runs a version that this one cannot run beside.
+    pub(crate) fn check_versions(&self) -> Result<(), StartError> {
+        let mut reports = self.peers().filter_map(|(_, outcome)| outcome.as_ref().ok());
+        let checked = reports.try_for_each(|report| check_version(&report.member));
+        checked.map_err(|why| StartError::Config { key: "version", why })
     }
 
     fn check_feature_level(&self) -> Result<(), StartError> {

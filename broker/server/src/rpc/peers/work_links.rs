@@ -10,7 +10,6 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryFutureExt};
 use highwater_transport::grpc;
-use highwater_wire::admin_socket::TARGET_NODE_KEY;
 use highwater_wire::internal::{LinkRequest, link_request};
 use highwater_wire::v1;
 use http::HeaderMap;
@@ -20,7 +19,7 @@ use tokio_stream::wrappers::{ReceiverStream, UnboundedReceiverStream};
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
 use super::dial::Dialer;
@@ -30,7 +29,6 @@ use super::sender::{self, Sender};
 use crate::budget::Reservation;
 use crate::cluster::{Node, NodeId};
 use crate::config::DEFAULT_LISTENER;
-use crate::error::BrokerError;
 use crate::net::wait_until_set;
 use crate::rpc::calls::{Calls, ResponseStream};
 use crate::rpc::listener_context::ListenerContext;
@@ -112,17 +110,8 @@ impl GrpcWorkLinks {
             &self.node().shared_view().cluster_id,
             self.node().id(),
         );
-        let mut headers = metadata.into_headers();
-        let opened = connection.open(node_methods::WORK, headers.clone(), open.clone()).await;
-        let (responses, later_requests) = match opened {
-            // Nodes before 0.5.0 serve the public method to other nodes' admin sockets.
-            Err(status) if status.code() == Code::Unimplemented => {
-                headers.insert(TARGET_NODE_KEY, node.into());
-                let opened = connection.open(grpc::WORK, headers, open).await;
-                opened.map_err(|status| self.explain_old_node(node, status))?
-            }
-            opened => opened?,
-        };
+        let (responses, later_requests) =
+            connection.open(node_methods::WORK, metadata.into_headers(), open).await?;
         // If the stream has already failed, its responses report that.
         _ = later_requests.send(requests);
         let responses = responses.map(move |response| {
@@ -130,17 +119,6 @@ impl GrpcWorkLinks {
             response.map(|response| (response, Reservation::default()))
         });
         Ok(responses.boxed())
-    }
-
-    fn explain_old_node(&self, node: NodeId, status: Status) -> Status {
-        if status.code() != Code::PermissionDenied {
-            return status;
-        }
-        let why = format!(
-            "node {node} runs an older version, which serves the subscriptions of other nodes only \
-             with internal_tls: upgrade it"
-        );
-        self.context.status(&BrokerError::NotAllowed { why }.into())
     }
 
     /// Returns a connection to `node` that has room for another link.

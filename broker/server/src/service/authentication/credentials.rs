@@ -4,6 +4,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use highwater_wire::v1::AuthState;
 
+use highwater_wire::feature_level;
+
 use super::Authenticator;
 use super::passwords::WRONG_PASSWORD;
 use crate::access::tokens::Identity;
@@ -96,6 +98,13 @@ impl Authenticator {
         principal: &Principal,
         is_stranger: bool,
     ) -> Result<(), BrokerError> {
+        if self.node.feature_level() < feature_level::MIN
+            && *principal.auth_method() != AuthMethod::AdminSocket
+        {
+            let why = "the cluster's data is being migrated, which needs a majority of its nodes; until then, \
+                       only the admin socket is served";
+            return Err(BrokerError::NotReady { why: why.into() });
+        }
         if self.refuses(principal, is_stranger) {
             // Retriable, so that during a rolling upgrade the client continues on another node.
             let why =

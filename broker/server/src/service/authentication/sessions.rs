@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use highwater_wire::feature_level;
 use highwater_wire::internal::edit_access::Edit;
 use highwater_wire::internal::session_image::Credential;
 use highwater_wire::internal::{SessionGroups, SessionImage};
@@ -31,10 +30,9 @@ pub(crate) struct NewSession {
 }
 
 impl Authenticator {
-    /// Whether users can log in: authentication is in use, and no node is too old for sessions.
+    /// Whether users can log in.
     pub(crate) fn offers_sessions(&self) -> bool {
         self.authorizer.auth_state() != AuthState::Open
-            && self.node.feature_level() >= feature_level::SESSIONS
     }
 
     /// Starts a session. `secret` is the password or an API key of `user`; without a user, it is an

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::RightImage;
 use highwater_wire::typed::excerpt;
 
@@ -71,7 +70,6 @@ impl Authorizer {
     /// Whether this node gives principals the groups of their tokens.
     pub(in crate::service) fn reads_groups(&self) -> bool {
         self.config.oidc.groups_claim.is_some()
-            && self.node.feature_level() >= feature_level::USER_GROUPS
     }
 
     /// Returns why the rules of `principal` match no client of this node, if that is so.
@@ -81,10 +79,7 @@ impl Authorizer {
             None => Some("a principal must start with 'User:' or 'Group:'"),
             Some(ANY) => Some("groups have no wildcard; 'User:*' matches every user"),
             Some(_) if self.reads_groups() => None,
-            Some(_) if self.config.oidc.groups_claim.is_none() => {
-                Some("auth.oidc.groups_claim is not set")
-            }
-            Some(_) => Some("groups take effect after 'broker-cli cluster finalize'"),
+            Some(_) => Some("auth.oidc.groups_claim is not set"),
         }
     }
 

@@ -112,8 +112,6 @@ pub(super) async fn plan(
     node.confirm_metadata().await?;
     let current = node.cluster_config();
     let change = to_command(&current, name, change)?;
-    let level = node.feature_level();
-    change.set.keys().try_for_each(|key| cluster_config::check_key_level(key, level))?;
     let mut changed = current.clone();
     changed.apply(&change)?;
     Ok((changed != current).then_some(change))

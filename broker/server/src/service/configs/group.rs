@@ -9,7 +9,7 @@ use super::{ConfigChange, ConfigService, Setting};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::GroupConfig;
-use crate::cluster::group_config::{DEAD_LETTER_TOPIC, adapt_to_level};
+use crate::cluster::group_config::DEAD_LETTER_TOPIC;
 use crate::error::BrokerError;
 use crate::groups::check_group_name;
 use crate::service::CallError;
@@ -27,7 +27,7 @@ impl ConfigService {
         after: &str,
     ) -> Result<v1::ShareGroupServiceListConfigsResponse, CallError> {
         self.authorizer.check_authenticated(principal)?;
-        let view = self.queue_service.queues_view()?;
+        let view = self.node.shared_member_view()?;
         let may_read = |resource| {
             let operation = self.config_operation(principal, Right::See, resource);
             self.authorizer.is_allowed(principal, operation, resource)
@@ -49,7 +49,7 @@ impl ConfigService {
         request: v1::ShareGroupServiceUpdateConfigRequest,
     ) -> Result<v1::ShareGroupServiceUpdateConfigResponse, CallError> {
         let v1::ShareGroupServiceUpdateConfigRequest { group, set, unset, validate_only } = request;
-        self.queue_service.queues_view()?;
+        self.node.shared_member_view()?;
         let change = ConfigChange { set, unset, ..ConfigChange::default() };
         let changed = self.alter_group_config(principal, &group, change, validate_only).await?;
         Ok(v1::ShareGroupServiceUpdateConfigResponse { config: changed.overrides() })
@@ -96,13 +96,11 @@ impl ConfigService {
             SetGroupConfig { group: group.to_owned(), set, unset, dead_letter_users: None };
         // The change may depend on one that was just made through another node.
         node.confirm_metadata().await?;
-        adapt_to_level(&mut change, node.feature_level())?;
         let current = node.shared_view().group_config(group);
         let changed = current.changed(&change)?;
         changed.check_consumer_interval(self.consumer_timeout())?;
         let role = self.authorize_group_queues(principal, &change, &current, &changed)?;
-        change.dead_letter_users =
-            role.and_then(|role| self.queue_service.dead_letter_users(principal, role));
+        change.dead_letter_users = role.map(|role| role.given_to(principal));
         if !validate_only {
             let description = format!("set {:?}, unset {:?}", change.set, change.unset);
             let losses = Box::pin(self.queue_losses(&change, &changed)).await;

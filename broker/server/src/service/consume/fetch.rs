@@ -11,7 +11,6 @@ use futures::FutureExt;
 use highwater_filter::DeliveryFilter;
 use highwater_storage::StoredEntry;
 use highwater_wire::batch::{BATCH_BYTES_MAX, BatchHeader};
-use highwater_wire::feature_level;
 use highwater_wire::internal::ForwardFilteredFetchRequest;
 use highwater_wire::v1;
 use prost::Message;
@@ -23,7 +22,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::budget::{ReadLimits, Reservation};
 use crate::cluster::TopicView;
 use crate::env::Tasks;
-use crate::error::{BrokerError, check_feature_level};
+use crate::error::BrokerError;
 use crate::replica::{PartitionHandle, Source, Visibility, Visible};
 use crate::service::error::{CallError, from_peer, invalid};
 use crate::service::fault_hook::FaultPoint;
@@ -349,14 +348,8 @@ impl ConsumeService {
         Ok(v1::CheckFilterResponse {})
     }
 
-    /// Parses a reader's filter. Below its feature level, a partition's leader may lack the methods.
     pub(super) fn parse_filter(&self, text: &str) -> Result<Option<DeliveryFilter>, BrokerError> {
-        let filter =
-            DeliveryFilter::parse(text).map_err(|why| invalid("filter", why.to_string()))?;
-        if filter.is_some() {
-            check_feature_level("a filter", feature_level::FILTERS, self.node.feature_level())?;
-        }
-        Ok(filter)
+        DeliveryFilter::parse(text).map_err(|why| invalid("filter", why.to_string()))
     }
 
     /// Waits for the memory into which a unary response copies a large batch or record. Without a
@@ -482,9 +475,7 @@ impl ConsumeService {
         request: &v1::FetchRequest,
         selection: Selection<'_>,
     ) -> Result<FetchOutput, CallError> {
-        // Below that level there are no transactions, and the leader may lack the method.
-        let is_uncommitted = selection.isolation == Isolation::Uncommitted
-            && self.node.feature_level() >= feature_level::TRANSACTIONS;
+        let is_uncommitted = selection.isolation == Isolation::Uncommitted;
         let budget = &self.read_limits.forwarded;
         let memory_of = |it: &v1::FetchResponse| {
             it.records.iter().map(decode::memory_bytes).sum::<usize>().max(large_item_bytes(it))

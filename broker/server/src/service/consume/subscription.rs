@@ -15,7 +15,6 @@ use futures::future::{AbortHandle, Abortable, Aborted, BoxFuture};
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use highwater_filter::DeliveryFilter;
-use highwater_wire::feature_level;
 use highwater_wire::v1;
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -38,10 +37,6 @@ use crate::service::{FaultPoint, wire_offset};
 
 /// The approximate size limit of one message.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
-
-/// The largest batch that the Rust client can receive below `feature_level::LARGE_BATCHES`: its limit on
-/// messages, less a margin for their other fields.
-const LEGACY_CLIENT_BYTES_MAX: u64 = (8 << 20) - (1 << 10);
 
 /// Partitions whose positions are resolved concurrently when a stream starts.
 const OPEN_CONCURRENCY: usize = 64;
@@ -160,8 +155,6 @@ pub(crate) struct Subscription {
     visibility: Visibility,
     filter: Option<DeliveryFilter>,
     credits: CreditBalance,
-    /// Whether the client is limited to [`LEGACY_CLIENT_BYTES_MAX`].
-    is_legacy_client: bool,
     cursors: HashMap<CursorId, Cursor>,
     cursor_ids: HashMap<(String, u32), CursorId>,
     next_cursor_id: CursorId,
@@ -231,10 +224,6 @@ impl Subscription {
             format: fetch::format(init.format)?,
             visibility: isolation::filtered(isolation),
             credits,
-            is_legacy_client: init.client.as_ref().is_some_and(|client| {
-                client.feature_level < feature_level::LARGE_BATCHES
-                    && client.version.starts_with("highwater-client/")
-            }),
             cursors: HashMap::new(),
             cursor_ids: HashMap::new(),
             next_cursor_id: 0,
@@ -526,16 +515,6 @@ impl Subscription {
                 self.reading = Some((cursor_id, AbortOnDropHandle::new(task)));
                 return;
             }
-        }
-        if self.is_legacy_client && chunk.bytes > LEGACY_CLIENT_BYTES_MAX {
-            // The client would drop the stream, with all its other partitions, and retry forever.
-            let error = BrokerError::TooLarge {
-                what: "batch",
-                bytes: chunk.bytes,
-                bytes_max: LEGACY_CLIENT_BYTES_MAX,
-                setting: "a limit of this version of highwater-client; upgrade it",
-            };
-            return self.end(cursor_id, error.into());
         }
         let end_offset = chunk.end_offset;
         if chunk.next_offset > cursor.next_offset {

@@ -7,7 +7,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt};
-use highwater_wire::feature_level;
 use highwater_wire::v1;
 
 use super::CursorService;
@@ -142,12 +141,6 @@ impl CursorService {
             return Err(BrokerError::UnknownPartition { topic, partition, partitions });
         }
         Ok(found)
-    }
-
-    /// Returns the epoch to put into a cursor, or `None` while a node that does not support epochs
-    /// may receive the cursor.
-    pub(super) fn cursor_epoch(&self, leader_epoch: u64) -> Option<u64> {
-        (self.node.feature_level() >= feature_level::CURSOR_EPOCHS).then_some(leader_epoch)
     }
 
     /// Returns the position at which to continue if a recovery has truncated the partition before

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::stream::{self, StreamExt, TryStreamExt};
 use highwater_wire::internal::{CursorPosition, ResolvePartitionsRequest};
 use highwater_wire::v1;
 use highwater_wire::v1::position::At;
 
 use super::CursorService;
-use super::cursor::{Cursor, LOOKUP_CONCURRENCY, LogPosition, partition_count};
+use super::cursor::{Cursor, LogPosition, partition_count};
 use super::read::{
     ELECTION_WAIT_MAX, LEADER_BACKOFF, is_leader_unavailable, leader_of, unavailable,
 };
@@ -83,9 +82,8 @@ impl CursorService {
                 match response {
                     Ok(positions) => {
                         for CursorPosition { partition, offset, leader_epoch, .. } in positions {
-                            let epoch = leader_epoch.and_then(|it| self.cursor_epoch(it));
                             if unresolved.remove(&partition) {
-                                cursor.set(partition, LogPosition { offset, epoch });
+                                cursor.set(partition, LogPosition { offset, epoch: leader_epoch });
                             }
                         }
                     }
@@ -138,24 +136,7 @@ impl CursorService {
             return Ok(self.consume.resolve_partitions_here(&request).await?.positions);
         }
         let address = self.node.internal_address_of(leader)?;
-        match self.calls.resolve_partitions(&address, request.clone()).await {
-            Ok(response) => return Ok(response.positions),
-            Err(error) if error.is_unimplemented() => {}
-            Err(error) => return Err(from_peer(error)),
-        }
-        let fetch_first = |partition: u32| async move {
-            let request = first_record(&topic.name, &topic.id, partition, position);
-            let (fetched, _) = self.consume.fetch_at_leader(&request, isolation).await?;
-            let (offset, leader_epoch) = (first_offset(&fetched), Some(fetched.leader_epoch));
-            Ok::<_, CallError>(CursorPosition {
-                partition,
-                offset,
-                leader_epoch,
-                ..Default::default()
-            })
-        };
-        let lookups = stream::iter(request.partitions).map(fetch_first);
-        lookups.buffer_unordered(LOOKUP_CONCURRENCY).boxed().try_collect().await
+        Ok(self.calls.resolve_partitions(&address, request).await.map_err(from_peer)?.positions)
     }
 
     /// Returns the offset of the first record at or after `position`, or else the end offset.

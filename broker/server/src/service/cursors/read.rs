@@ -1,6 +1,5 @@
 //! Reads a cursor's partitions at their leaders: many in one request, or one that needs a fetch.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,7 +20,6 @@ use crate::error::BrokerError;
 use crate::service::consume::decode;
 use crate::service::consume::many_partitions::{ResponseMemory, SLICE_BYTES_MAX, needs_fetch};
 use crate::service::error::{CallError, from_peer};
-use crate::service::partitions::describe::DescribeFor;
 use crate::service::{Isolation, millis};
 
 /// Maximum record count and memory of one fetch. Its payload limit does not bound empty records
@@ -38,9 +36,6 @@ pub(super) const LEADER_BACKOFF: Backoff =
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(200);
 /// A node counts as alive for this long after its last message, even with faster elections.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// How often a node before 0.5.0 is asked for its partitions' ends, and how long it may take.
-const OLD_NODE_INTERVAL: Duration = Duration::from_millis(100);
-const OLD_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Consecutive records of a partition, or a gap.
 #[derive(Clone, Debug, Default)]
@@ -130,14 +125,8 @@ impl CursorService {
         } else {
             let address = self.node.internal_address_of(leader)?;
             let call = async { Ok(self.calls.read_partitions(&address, request).await) };
-            match self.while_alive(leader, call).await? {
-                Ok(response) => self.admit_forwarded(&topic.name, response.reads),
-                Err(error) if error.is_unimplemented() => {
-                    let due = self.due_at_old_node(topic, leader, positions, bounds.wait).await?;
-                    return Ok(due.into_iter().map(|it| (it, ReadOutcome::NeedsFetch)).collect());
-                }
-                Err(error) => return Err(from_peer(error)),
-            }
+            let response = self.while_alive(leader, call).await?.map_err(from_peer)?;
+            self.admit_forwarded(&topic.name, response.reads)
         };
         let memory = (!memory.is_empty()).then(|| Arc::new(memory));
         // A response keeps the order of its request.
@@ -156,7 +145,7 @@ impl CursorService {
         memory: Option<&Arc<Reservation>>,
     ) -> ReadOutcome {
         let (partition, from, offset) = (read.partition, position.offset, read.next_offset);
-        let epoch = position.epoch.max(self.cursor_epoch(read.leader_epoch));
+        let epoch = position.epoch.max(Some(read.leader_epoch));
         let next = LogPosition { offset, epoch };
         match read.outcome() {
             CursorReadOutcome::Records if from <= offset => ReadOutcome::Slice(PartitionSlice {
@@ -194,45 +183,6 @@ impl CursorService {
             reads.iter_mut().flat_map(|read| &mut read.records).for_each(decode::detach);
         }
         (reads, memory.reservation)
-    }
-
-    /// Returns the partitions to fetch from a node before 0.5.0, which cannot wait for several.
-    async fn due_at_old_node(
-        &self,
-        topic: &TopicView,
-        leader: NodeId,
-        positions: &[(u32, LogPosition)],
-        wait: Duration,
-    ) -> Result<Vec<u32>, CallError> {
-        if wait.is_zero() {
-            return Ok(positions.iter().map(|(partition, _)| *partition).collect());
-        }
-        let by_group: HashMap<u64, (u32, LogPosition)> = (positions.iter())
-            .filter_map(|it| Some((topic.partitions.get(it.0 as usize)?.group, *it)))
-            .collect();
-        let give_up_at = self.clock.monotonic() + wait;
-        loop {
-            tokio::time::sleep(OLD_NODE_INTERVAL).await;
-            let groups = by_group.keys().copied().collect();
-            let ends = self.partitions.partitions_on(
-                leader,
-                groups,
-                DescribeFor::Health,
-                OLD_NODE_TIMEOUT,
-            );
-            let states = ends.await.ok_or_else(|| no_response(leader))?.groups.into_iter();
-            let due = states.filter_map(|state| {
-                let (&(partition, position), end) =
-                    (by_group.get(&state.group_id)?, state.partition?);
-                let was_recovered =
-                    position.epoch.is_some_and(|it| may_span_recovery(it, end.epoch));
-                (was_recovered || end.high_watermark != position.offset).then_some(partition)
-            });
-            let due: Vec<u32> = due.collect();
-            if !due.is_empty() || self.clock.monotonic() >= give_up_at {
-                return Ok(due);
-            }
-        }
     }
 
     /// Reads the records or the gap at a position, without waiting for new records or for a leader.
@@ -276,7 +226,7 @@ impl CursorService {
         };
         decode::truncate(&mut fetched, FETCH_MEMORY_BYTES_MAX);
         let v1::FetchResponse { mut records, batches, mut next_offset, leader_epoch, .. } = fetched;
-        let epoch = position.epoch.max(self.cursor_epoch(leader_epoch));
+        let epoch = position.epoch.max(Some(leader_epoch));
         if let Some(loss) = batches.first().and_then(|batch| BatchHeader::read(batch).ok()) {
             if loss.base_offset <= from {
                 let next = LogPosition { offset: loss.last_offset() + 1, epoch };

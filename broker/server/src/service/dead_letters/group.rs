@@ -327,7 +327,7 @@ impl Pass<'_> {
             .produce
             .begin_publish(self.principal, &letter.original_topic, bytes)
             .await?;
-        let conditions = (!self.request.again && !permit.predates_conditions())
+        let conditions = (!self.request.again)
             .then(|| v1::PublishConditions { idempotency_key, ..Default::default() });
         let records = vec![(Some(original.partition), copy)];
         match permit.publish_if(self.in_flight, records, conditions).await {

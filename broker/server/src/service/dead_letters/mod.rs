@@ -172,7 +172,7 @@ impl DeadLetterService {
                 from_offset: cursor.offset,
             };
             let part = match &queue {
-                Some(queue) => self.queue_step(queue, cursor.partition, step, &request).await,
+                Some(queue) => self.queue_step(queue, cursor.partition, step).await,
                 None => self.group_step(principal, in_flight, cursor.partition, step).await,
             };
             let may_postpone =

@@ -67,10 +67,7 @@ impl DeadLetterService {
         let call =
             Call::Letters(ProcessLetters { request, topic_id: topic_id.into(), from_offset: 0 });
         let partitions = select_partitions(&*self.queue_service.queue_topic(queue)?, None)?;
-        let parts = self
-            .queue_service
-            .call_partitions(queue, partitions, &call)
-            .map_err(explain_old_leader);
+        let parts = self.queue_service.call_partitions(queue, partitions, &call);
         let parts: Vec<Outcome> = parts
             .map_ok(|it| it.letters.and_then(|it| it.outcome).unwrap_or_default())
             .try_collect()
@@ -89,29 +86,10 @@ impl DeadLetterService {
         queue: &QueueView,
         partition: u32,
         step: ProcessLetters,
-        request: &Request,
     ) -> Result<ProcessedLetters, CallError> {
-        let count_max = step.request.as_ref().map_or(0, |it| it.count_max);
-        let is_plain = request.action() == DeadLetterAction::Redrive && request.ranges.is_empty();
-        match self.queue_service.call_partition(queue, partition, &Call::Letters(step)).await {
-            Err(error) if is_plain && is_from_old_leader(&error) => {}
-            response => {
-                return Ok(response.map_err(explain_old_leader)?.letters.unwrap_or_default());
-            }
-        }
-        let (name, republish) = (queue.name.clone(), request.republish);
-        let call =
-            Call::Redrive(v1::QueueServiceRedriveRequest { queue: name, count_max, republish });
-        let v1::QueueServiceRedriveResponse { reopened, republished, missing, lost, has_more } =
-            self.queue_service
-                .call_partition(queue, partition, &call)
-                .await?
-                .redriven
-                .unwrap_or_default();
-        // Each such call counts the missing letters again.
-        let missing = if has_more { 0 } else { missing };
-        let outcome = Outcome { reopened, republished, missing, lost, ..Default::default() };
-        Ok(ProcessedLetters { outcome: Some(outcome), next_offset: has_more.then_some(0) })
+        let response =
+            self.queue_service.call_partition(queue, partition, &Call::Letters(step)).await?;
+        Ok(response.letters.unwrap_or_default())
     }
 
     /// Redrives a queue for a caller that repeats its request while `has_more` is set.
@@ -145,18 +123,4 @@ impl DeadLetterService {
         };
         Ok(response)
     }
-}
-
-/// Whether a leader did not recognise the kind of request.
-fn is_from_old_leader(error: &CallError) -> bool {
-    matches!(error, CallError::Remote { metadata, .. }
-        if metadata.get("field").is_some_and(|it| it == "request"))
-}
-
-fn explain_old_leader(error: CallError) -> CallError {
-    if !is_from_old_leader(&error) {
-        return error;
-    }
-    let why = "listing, selecting and dismissing dead letters need version 0.4.0 on every node";
-    BrokerError::NotReady { why: why.to_owned() }.into()
 }

@@ -99,7 +99,7 @@ impl DryRunService {
             requests_per_s: Some(quota.requests_per_s),
             connections: Some(quota.connections),
         };
-        check_quota_subject(&change, node.feature_level())?;
+        check_quota_subject(&change)?;
         run.state.edit_access(&node, Edit::AlterQuota(change))
     }
 

@@ -10,7 +10,6 @@ use super::{DryRunService, Run};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::QueueView;
-use crate::cluster::group_config::adapt_to_level;
 use crate::error::{BrokerError, QueueErrorKind};
 use crate::queues::{dead_letter_replicas, dead_letter_topic_config};
 use crate::service::queues::DeadLetterRole;
@@ -88,9 +87,7 @@ impl DryRunService {
         self.configs.update_group_config(principal, request.clone()).await?;
         let v1::ShareGroupServiceUpdateConfigRequest { group, set, unset, .. } = request;
         let before = run.state.shared_view();
-        let mut change =
-            SetGroupConfig { group: group.clone(), set, unset, dead_letter_users: None };
-        adapt_to_level(&mut change, before.feature_level)?;
+        let change = SetGroupConfig { group: group.clone(), set, unset, dead_letter_users: None };
         run.state.apply(&self.node, Command::SetGroupConfig(change))?;
         for queue in before.queues.of_share_group(&group) {
             self.record_queue(principal, run, queue);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::forwarded_request::Call;
 use highwater_wire::v1;
 
@@ -55,9 +54,6 @@ impl GroupService {
         principal: &Principal,
         report: &mut GroupReport,
     ) {
-        if self.node.feature_level() < feature_level::TRANSACTIONS {
-            return;
-        }
         let request = v1::ListPendingOffsetsRequest { group: report.group.clone() };
         let coordinator = report.coordinator;
         let listing = async {

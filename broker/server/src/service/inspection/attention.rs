@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::join_all;
-use highwater_wire::feature_level;
 use highwater_wire::v1;
 
 pub(super) use self::queues::Expiries;
@@ -183,9 +182,6 @@ impl InspectionService {
     }
 
     async fn transaction_findings(&self, principal: &Principal) -> Vec<Finding> {
-        if self.node.feature_level() < feature_level::TRANSACTIONS {
-            return Vec::new();
-        }
         let oldest = self.transaction_service.oldest(principal, "", FINDINGS_PER_KIND_MAX);
         let Some(oldest) = in_time(oldest).await else {
             return vec![Finding::unchecked(Resource::Cluster, "open transactions")];

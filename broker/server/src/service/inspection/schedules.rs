@@ -63,9 +63,6 @@ impl InspectionService {
         first_page_size: u32,
         mut visit: impl FnMut(v1::Schedule, bool) -> ControlFlow<()> + Send,
     ) -> bool {
-        if self.schedules.check_usable().is_err() {
-            return true;
-        }
         let (topic, deadline) = (topic.to_owned(), self.schedules.deadline(Some(LOOKUP_TIMEOUT)));
         let mut request =
             v1::ScheduleServiceListRequest { topic, limit: first_page_size, ..Default::default() };

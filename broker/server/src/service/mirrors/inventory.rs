@@ -22,7 +22,7 @@ use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::forwarding::{REQUEST_TIMEOUT, within};
 use crate::cluster::{MirrorState, QueueSettings, QueueView, SharedView, TopicView, group_by_node};
-use crate::error::{BrokerError, check_feature_level};
+use crate::error::BrokerError;
 use crate::mirrors::source::InventoryPart;
 use crate::mirrors::target::concurrently;
 use crate::schedules::ScheduleError;
@@ -70,9 +70,7 @@ impl MirrorService {
         part: InventoryPart,
     ) -> Result<Option<SourceInventory>, BrokerError> {
         self.authorizer.check_authenticated(principal)?;
-        if self.node.shared_member_view()?.feature_level < feature_level::MIRROR_RECORDS {
-            return Ok(None);
-        }
+        self.node.shared_member_view()?;
         Ok(Some(match part {
             InventoryPart::Queues => {
                 // A node that lags would report a filter from before the recovery point.
@@ -191,21 +189,13 @@ impl MirrorService {
         if filters_of(&queue) == *source {
             return Ok(());
         }
-        if !source.kept.is_empty() {
-            check_feature_level(
-                "keeping waiting events",
-                feature_level::KEPT_FILTERS,
-                view.feature_level,
-            )?;
-        }
         let kept = Kept::Replace(KeptFilterList { filters: source.kept.clone() });
-        let kept = (view.feature_level >= feature_level::KEPT_FILTERS).then_some(kept);
         let key = QueueSettings::FILTER.to_owned();
         let (set, unset) = match source.filter.as_str() {
             "" => (BTreeMap::new(), vec![key]),
             filter => (BTreeMap::from([(key, filter.to_owned())]), Vec::new()),
         };
-        self.node.update_queue(&queue, set, unset, None, kept).await?;
+        self.node.update_queue(&queue, set, unset, None, Some(kept)).await?;
         tracing::info!(queue = queue.name, filter = source.filter, "copied a queue's filter");
         Ok(())
     }

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use highwater_wire::feature_level;
 use highwater_wire::typed::excerpt;
 use highwater_wire::v1;
 use parking_lot::Mutex;
@@ -31,7 +30,7 @@ use crate::cluster::peer::PeerCalls;
 use crate::cluster::{MirrorView, Node, TopicPatterns};
 use crate::config::Config;
 use crate::env::{Clock, Tasks};
-use crate::error::{BrokerError, MirrorErrorKind, check_feature_level};
+use crate::error::{BrokerError, MirrorErrorKind};
 use crate::groups::Groups;
 use crate::metrics::Metrics;
 use crate::mirrors::copy::Copier;
@@ -119,7 +118,6 @@ impl MirrorService {
         name: &str,
         patterns: Vec<String>,
     ) -> Result<(TopicPatterns, String, bool), BrokerError> {
-        check_feature_level("a mirror", feature_level::MIRRORS, self.node.feature_level())?;
         let patterns = TopicPatterns::new(patterns)?;
         let Some(source) = self.config.mirrors.sources.get(name) else {
             let name = excerpt(name);
@@ -254,7 +252,7 @@ impl MirrorService {
             return LocalMirror::new(&view, found);
         }
         let deleted = MirrorView { is_discovering: false, copies_schemas: false, ..mirror.clone() };
-        LocalMirror { mirror: Arc::new(deleted), topics: BTreeMap::new(), can_record: false }
+        LocalMirror { mirror: Arc::new(deleted), topics: BTreeMap::new() }
     }
 
     fn audit(&self, principal: &Principal, name: &str, verb: &str, topics: Option<&TopicPatterns>) {

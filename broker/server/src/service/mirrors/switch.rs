@@ -18,7 +18,7 @@ use crate::cluster::forwarding::{Deadline, REQUEST_TIMEOUT, RetryMode, within};
 use crate::cluster::{MirrorState, MirrorView, TopicPatterns};
 use crate::error::{BrokerError, MirrorErrorKind};
 use crate::mirrors::target::{LocalMirror, partition_calls};
-use crate::mirrors::{age_ms, destructive_settings, problems, verify};
+use crate::mirrors::{age_ms, destructive_settings, verify};
 use crate::service::CallError;
 use crate::service::error::invalid;
 
@@ -138,19 +138,12 @@ impl MirrorService {
         if !is_undecided(&local, selected.as_ref()) {
             return Ok(self.await_writable(&local.mirror, finish_by).boxed().await?);
         }
-        // Below feature level 8, only this response can report what the switch finds.
-        let inspect = (!local.can_record).then_some(Change::Inspect(true));
-        let gathered = self.gather(local.clone(), selected.as_ref(), inspect).boxed().await;
+        let gathered = self.gather(local.clone(), selected.as_ref(), None).boxed().await;
         let stop = gathered.evidence().failover(selected.as_ref());
         let recovery_point_ms = stop.recovery_point_ms;
         node.stop_mirror(&local.mirror, stop).await?;
         self.audit(principal, name, "failed over", selected.as_ref());
-        let mut described = self.await_writable(&local.mirror, finish_by).boxed().await?;
-        if !local.can_record {
-            let mut found = problems(verify(&gathered.evidence(), selected.as_ref()));
-            found.retain(|problem| described.problems.iter().all(|it| it.text != problem.text));
-            described.problems.extend(found);
-        }
+        let described = self.await_writable(&local.mirror, finish_by).boxed().await?;
         // Later rounds of the remaining topics do not cover these.
         let recovery_point_age_ms = recovery_point_ms.map(|it| age_ms(it, self.clock.wall_ms()));
         Ok(v1::Mirror { recovery_point_ms, recovery_point_age_ms, ..described })
@@ -198,9 +191,7 @@ impl MirrorService {
                 Some((index, _)) => unfinished = Some((index, &topic.view.name)),
                 None => {
                     finish.topic_ids.push(topic.view.id.clone());
-                    if local.can_record {
-                        finish.suspended.extend(destructive_settings(topic, &reports));
-                    }
+                    finish.suspended.extend(destructive_settings(topic, &reports));
                 }
             }
         }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::stream::{StreamExt, TryStreamExt};
-use highwater_wire::feature_level;
 use highwater_wire::internal::forwarded_request::Call;
 use highwater_wire::v1;
 
@@ -267,9 +266,6 @@ impl OffsetService {
         // The coordinator assumes that a new commit refers to the current log, so first rewind any
         // position that a recovery has truncated.
         let cursor = &self.cursors.rewind_truncated(cursor).await?;
-        if self.node.feature_level() < feature_level::CURSOR_REWIND {
-            self.reject_rewind(group, cursor).await?;
-        }
         let offset = |(partition, offset): (&u32, &i64)| v1::CommittedOffset {
             topic: cursor.topic.clone(),
             topic_id: cursor.topic_id.clone(),
@@ -302,21 +298,6 @@ impl OffsetService {
         let mut retries =
             self.node.retries(RetryMode::IdempotentWrite("the group coordinator"), None);
         retries.run(attempt).await.map(drop)
-    }
-
-    /// Rejects a cursor that an older coordinator would accept without storing it.
-    async fn reject_rewind(&self, group: &str, cursor: &Cursor) -> Result<(), CallError> {
-        let committed = self.fetch_anywhere(group).await?.offsets;
-        let is_ahead = |it: &v1::CommittedOffset| {
-            it.topic_id == cursor.topic_id
-                && cursor.next.get(&it.partition).is_some_and(|next| *next < it.offset)
-        };
-        if !committed.iter().any(is_ahead) {
-            return Ok(());
-        }
-        let why = "is before the group's committed offsets, which is possible only after \
-                   'broker-cli cluster finalize'; until then, use 'broker-cli group reset-offsets'";
-        Err(BrokerError::InvalidArgument { field: "next".to_owned(), why: why.to_owned() }.into())
     }
 
     /// Returns a cursor at a group's committed offsets. Partitions without one start at `position`.

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::{GroupRange, MeasureBacklogsRequest};
 use highwater_wire::v1;
 
@@ -81,9 +80,6 @@ impl PartitionService {
         ranges: &[OffsetRange],
         isolation: Isolation,
     ) -> Vec<Option<v1::PartitionBacklog>> {
-        if self.node.feature_level() < feature_level::TRANSACTIONS {
-            return ranges.iter().map(|(_, range)| Some(without_gaps(range))).collect();
-        }
         let leader_of = |group| match self.node.replica(group) {
             Some(replica) if replica.is_leader() => Some(self.node.id()),
             _ => self.node.leader_of(group).filter(|node| self.node.is_alive(*node)),
@@ -152,16 +148,6 @@ impl PartitionService {
             return Ok(measure_all()?.0);
         }
         count_with_deferred(&self.tasks, &*self.clock, measure_all).await
-    }
-}
-
-/// Returns the backlog of a range in which every offset is a record.
-fn without_gaps(range: &Range<i64>) -> v1::PartitionBacklog {
-    v1::PartitionBacklog {
-        is_known: true,
-        records: u64::try_from(range.end - range.start).unwrap_or(0),
-        end_offset: range.end.max(range.start),
-        ..Default::default()
     }
 }
 

@@ -384,7 +384,7 @@ impl ProduceService {
             return check(batch, &limits);
         }
         // Compression lets a Kafka client's records exceed the topic's limit.
-        let record_bytes_max = limits.record_bytes_max.min(self.stored_limits().record_bytes_max);
+        let record_bytes_max = limits.record_bytes_max.min(BatchLimits::CEILING.record_bytes_max);
         let (bytes, limits) = (batch.len(), BatchLimits { record_bytes_max, ..limits });
         let check_within = move |decompressed_bytes_max| {
             check(batch.clone(), &BatchLimits { decompressed_bytes_max, ..limits })

@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, BatchLimits, Compression};
 use highwater_wire::conditions::{SeveralPartitions, check_name, common_partition};
-use highwater_wire::feature_level;
 use highwater_wire::fingerprint::FINGERPRINT_MAX;
 use highwater_wire::partitioner::partition_for_key;
 use highwater_wire::v1;
@@ -15,11 +14,9 @@ use super::append::AppendMode;
 use super::forwarding::{BatchResult, Dispatch};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::requires_schemas;
-use crate::error::{BrokerError, ConditionError, check_feature_level};
+use crate::error::{BrokerError, ConditionError};
 use crate::net::InFlight;
-use crate::replica::{
-    Expectations, keyed_producer, stamp_fingerprint, stamp_idempotency_key, stamped_fingerprint,
-};
+use crate::replica::{Expectations, keyed_producer, stamp_fingerprint, stamped_fingerprint};
 use crate::service::error::{CallError, from_leader, invalid};
 use crate::service::fault_hook::FaultPoint;
 use crate::service::{BatchOrigin, count, produce_timeout, reject_internal_topic, wire_offset};
@@ -45,7 +42,7 @@ pub(super) struct ValidConditions {
 }
 
 impl ProduceService {
-    /// Validates a batch's conditions, and checks that the cluster supports them.
+    /// Validates a batch's conditions.
     pub(super) fn validate_conditions(
         &self,
         conditions: v1::PublishConditions,
@@ -71,7 +68,6 @@ impl ProduceService {
             let why = format!("needs an idempotency key, and is at most {FINGERPRINT_MAX}");
             return Err(invalid("fingerprint", why));
         }
-        self.check_conditions_level()?;
         Ok(ValidConditions {
             expected: Expectations { offset, fence },
             idempotency_key,
@@ -79,16 +75,7 @@ impl ProduceService {
         })
     }
 
-    fn check_conditions_level(&self) -> Result<(), BrokerError> {
-        check_feature_level(
-            "conditional publishing",
-            feature_level::CONDITIONS,
-            self.node.feature_level(),
-        )
-    }
-
-    /// Stamps a validated batch with its idempotency key. It keeps the fingerprint of its request if
-    /// the cluster can store that.
+    /// Stamps a validated batch with its idempotency key. It keeps the fingerprint of its request.
     pub(super) fn stamp_key(
         &self,
         batch: Bytes,
@@ -96,13 +83,11 @@ impl ProduceService {
         key: &str,
         fingerprint: u32,
     ) -> Result<(Bytes, BatchHeader), BrokerError> {
-        let is_supported = self.node.feature_level() >= feature_level::FINGERPRINTS;
-        Ok(match stamped_fingerprint(&header).filter(|_| is_supported) {
+        Ok(match stamped_fingerprint(&header) {
             // The node that encoded the batch has stamped it.
             Some(_) if keyed_producer(key).0 == header.producer_id => (batch, header),
             Some(fingerprint) => stamp_fingerprint(&batch, key, fingerprint)?,
-            None if is_supported => stamp_fingerprint(&batch, key, fingerprint)?,
-            None => stamp_idempotency_key(&batch, key)?,
+            None => stamp_fingerprint(&batch, key, fingerprint)?,
         })
     }
 
@@ -258,7 +243,6 @@ impl ProduceService {
         let v1::ClaimFenceRequest { topic, topic_id, partition, name } = request;
         check_name(name).map_err(|why| invalid("name", why))?;
         reject_internal_topic(topic)?;
-        self.check_conditions_level()?;
         self.faults.check(FaultPoint::Publish, topic)?;
         let (_, handle) = self.node.route(topic, topic_id, *partition)?;
         self.node.confirm_writable(topic).await?;

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use highwater_wire::batch::BATCH_BYTES_MAX;
-use highwater_wire::feature_level;
 use highwater_wire::{internal, v1};
 
 use super::ProduceService;
@@ -99,13 +98,11 @@ impl ProduceService {
     /// those that are sent by themselves.
     fn bundle(&self, requests: &[v1::ProduceRequest]) -> (Vec<Bundle>, Vec<usize>) {
         let view = self.node.shared_view();
-        let is_supported = self.node.feature_level() >= feature_level::FORWARD_BATCHES;
         let (mut full, mut singles) = (Vec::new(), Vec::new());
         let mut open: BTreeMap<NodeId, Bundle> = BTreeMap::new();
         for (index, request) in requests.iter().enumerate() {
-            let leader = leader_for(&view, request).filter(|leader| {
-                is_supported && *leader != self.node.id() && view.nodes.contains_key(leader)
-            });
+            let leader = leader_for(&view, request)
+                .filter(|leader| *leader != self.node.id() && view.nodes.contains_key(leader));
             let Some(leader) = leader else {
                 singles.push(index);
                 continue;
@@ -211,24 +208,8 @@ impl ProduceService {
             Err(BrokerError::NotLeader { leader: Some(id) }) if id != self.node.id() => id,
             Err(error) => return Err(error.into()),
         };
-        if self.node.feature_level() >= feature_level::FORWARD_BATCHES {
-            let results = self.forward_bundle(dispatch, leader, slice::from_ref(&request)).await;
-            return results.into_iter().next().unwrap_or_else(|| Err(missing_result()));
-        }
-        let address = self.node.internal_address_of(leader)?;
-        let call = match dispatch.required {
-            Some(RequestConditions { conditions, topic_id }) => {
-                let request = v1::ConditionalProduceRequest {
-                    request: Some(request.clone()),
-                    conditions: Some(conditions.clone()),
-                    topic_id: topic_id.clone(),
-                };
-                self.calls.forward_conditional_produce(&address, request)
-            }
-            None => self.calls.forward_produce(&address, request.clone()),
-        };
-        let result = self.unless_replaced(dispatch, leader, slice::from_ref(&request), call).await;
-        self.conclude_forwarded(result)
+        let results = self.forward_bundle(dispatch, leader, slice::from_ref(&request)).await;
+        results.into_iter().next().unwrap_or_else(|| Err(missing_result()))
     }
 
     fn conclude_forwarded(&self, result: BatchResult) -> BatchResult {

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_wire::batch::{BatchHeader, Compression};
-use highwater_wire::feature_level;
 use highwater_wire::fingerprint::Fingerprint;
 use highwater_wire::v1;
 use prost::Message;
@@ -49,14 +48,6 @@ pub(crate) struct Published {
 }
 
 impl PublishPermit<'_> {
-    /// Whether the cluster is known to be at a feature level without conditional publishing.
-    pub(crate) fn predates_conditions(&self) -> bool {
-        self.service
-            .node
-            .shared_member_view()
-            .is_ok_and(|it| it.feature_level < feature_level::CONDITIONS)
-    }
-
     /// Returns the topic's `max.message.bytes`, or `None` if the topic does not exist yet.
     pub(crate) fn record_bytes_max(&self) -> Option<usize> {
         let topic = self.service.node.topic(self.topic, "").ok()?;

@@ -59,7 +59,7 @@ impl ProduceService {
         let end = offset("from", request.from)?;
         let to = offset("to", request.to)?;
         // The topic's limit does not apply: it may have been lowered since a batch was published.
-        let (batches, limits) = (request.batches.clone(), self.stored_limits());
+        let (batches, limits) = (request.batches.clone(), batch::BatchLimits::CEILING);
         let check = move || validate_batches(batches, end, &limits);
         let (batches, batches_end) =
             handle.decompressor().check_restored(&self.tasks, &request.name, check).await?;

@@ -3,27 +3,12 @@
 use highwater_wire::batch::{
     BATCH_BYTES_MAX, BatchLimits, LARGE_RECORD_BYTES_MAX, RECORD_BYTES_MAX,
 };
-use highwater_wire::feature_level;
 
-use super::ProduceService;
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 
 /// Kafka's default for `max.message.bytes`: 1 MiB plus a batch's offset and length fields.
 const KAFKA_DEFAULT_BYTES_MAX: usize = RECORD_BYTES_MAX + 12;
-
-/// The largest record that nodes below `feature_level::LARGE_BATCHES` can serve.
-const LEGACY_RECORD_BYTES_MAX: usize = 3 << 20;
-
-impl ProduceService {
-    /// Returns the limits of what every node can store and serve, whatever a topic's settings.
-    pub(super) fn stored_limits(&self) -> BatchLimits {
-        match self.node.feature_level() >= feature_level::LARGE_BATCHES {
-            true => BatchLimits::CEILING,
-            false => BatchLimits::for_records(LEGACY_RECORD_BYTES_MAX),
-        }
-    }
-}
 
 /// Returns a topic's limits for native clients: `max.message.bytes` applies to each record, before
 /// compression.

@@ -72,7 +72,7 @@ impl PubSubService {
         open: &Open,
         filter: Option<&DeliveryFilter>,
     ) -> Result<Option<Arc<QueueView>>, BrokerError> {
-        let view = self.queues.queues_view()?;
+        let view = self.node.shared_member_view()?;
         let Some(queue) = view.queues.get(&open.subscription) else { return Ok(None) };
         let differences = if queue.topic == open.topic {
             self.queues.queue_topic(queue)?;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::DeadLetterUsers;
 use highwater_wire::v1::AuthState;
 
@@ -44,9 +43,7 @@ impl QueueService {
     /// Returns a health notice about the visible queues whose dead letters have no owner.
     pub(in crate::service) fn unowned_dead_letters(&self, principal: &Principal) -> Option<String> {
         let view = self.node.shared_view();
-        if view.access.state() != AuthState::On
-            || view.feature_level < feature_level::DEAD_LETTER_USERS
-        {
+        if view.access.state() != AuthState::On {
             return None;
         }
         let unowned = view.queues.values().filter(|queue| {
@@ -67,18 +64,15 @@ impl QueueService {
             )
         })
     }
+}
 
-    /// Returns the change that gives `principal` a role, if the cluster can store it.
-    pub(in crate::service) fn dead_letter_users(
-        &self,
-        principal: &Principal,
-        role: DeadLetterRole,
-    ) -> Option<DeadLetterUsers> {
+impl DeadLetterRole {
+    /// Returns the change that gives `principal` this role.
+    pub(in crate::service) fn given_to(self, principal: &Principal) -> DeadLetterUsers {
         let user = Some(principal.into());
-        let users = match role {
-            DeadLetterRole::Owner => DeadLetterUsers { owner: user, editor: None },
-            DeadLetterRole::Editor => DeadLetterUsers { owner: None, editor: user },
-        };
-        (self.node.shared_view().feature_level >= feature_level::DEAD_LETTER_USERS).then_some(users)
+        match self {
+            Self::Owner => DeadLetterUsers { owner: user, editor: None },
+            Self::Editor => DeadLetterUsers { owner: None, editor: user },
+        }
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use futures::{FutureExt, TryStreamExt};
 use highwater_wire::deletion::DEAD_LETTER_KEYS;
-use highwater_wire::feature_level;
 use highwater_wire::internal::call_queue_request::Request;
 use highwater_wire::internal::update_queue::Kept;
 use highwater_wire::internal::{AwaitStarted, PinSettings, QueueImage};
@@ -16,7 +15,7 @@ use super::{DeadLetterRole, QueueService, parse_offset, select_partitions};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{Node, QueueRetention, QueueSettings, QueueView};
-use crate::error::{BrokerError, QueueErrorKind, check_feature_level};
+use crate::error::{BrokerError, QueueErrorKind};
 use crate::queues::create_dead_letter_topic;
 use crate::service::{CallError, reject_internal_topic};
 
@@ -55,8 +54,7 @@ impl QueueService {
         let node = self.authorize_creation(principal, request).await?;
         let mut creation = self.validate_new_queue(request).await?;
         if let Creation::New(queue) = &mut creation {
-            let users = self.dead_letter_users(principal, DeadLetterRole::Owner);
-            Arc::make_mut(queue).dead_letter_users = users.unwrap_or_default();
+            Arc::make_mut(queue).dead_letter_users = DeadLetterRole::Owner.given_to(principal);
             self.authorize_retention(principal, queue)?;
             self.prepare_dead_letter_topic(principal, queue, request.validate_only).await?;
         }
@@ -97,9 +95,9 @@ impl QueueService {
         &self,
         request: &v1::QueueServiceCreateRequest,
     ) -> Result<QueueView, BrokerError> {
-        self.queues_view()?;
+        self.node.shared_member_view()?;
         reject_internal_topic(&request.topic)?;
-        let queue = QueueView::new(
+        QueueView::new(
             QueueImage {
                 name: request.name.clone(),
                 topic: request.topic.clone(),
@@ -109,9 +107,7 @@ impl QueueService {
                 ..QueueImage::default()
             },
             self.node.feature_level(),
-        )?;
-        self.check_filter_level(&queue)?;
-        Ok(queue)
+        )
     }
 
     async fn validate_new_queue(
@@ -131,7 +127,7 @@ impl QueueService {
             parse_offset("start_offsets", *offset)?;
         }
         queue.topic_id.clone_from(&topic.id);
-        let view = self.queues_view()?;
+        let view = self.node.shared_member_view()?;
         match view.queues.get(&request.name) {
             Some(found) if request.if_not_exists && found.topic == topic.name => {
                 Ok(Creation::Exists(Arc::clone(found)))
@@ -222,7 +218,7 @@ impl QueueService {
         if validate_only {
             return Ok(v1::QueueServiceUpdateResponse { queue: Some(self.queue_message(&after)) });
         }
-        let users = role.and_then(|role| self.dead_letter_users(principal, role));
+        let users = role.map(|role| role.given_to(principal));
         let mut change = describe_change(&before.settings, &after.settings);
         match &kept {
             Some(Kept::Keep(_)) if before.settings.filter != after.settings.filter => {
@@ -255,7 +251,6 @@ impl QueueService {
         unset: &[String],
     ) -> Result<CheckedUpdate, BrokerError> {
         let after = before.updated(set, unset)?;
-        self.check_filter_level(&after)?;
         let (old, new) = (&before.settings, &after.settings);
         let sets_filter = set.keys().chain(unset).any(|key| key == QueueSettings::FILTER);
         if sets_filter {
@@ -279,15 +274,6 @@ impl QueueService {
         };
 
         Ok(CheckedUpdate { after, sets_filter, role })
-    }
-
-    fn check_filter_level(&self, queue: &QueueView) -> Result<(), BrokerError> {
-        match queue.overrides.contains_key(QueueSettings::FILTER) {
-            true => {
-                check_feature_level("a filter", feature_level::FILTERS, self.node.feature_level())
-            }
-            false => Ok(()),
-        }
     }
 
     /// Waits until every partition uses the queue's filter, so that the previous one passes over
@@ -321,7 +307,7 @@ impl QueueService {
         name: &str,
         id: u64,
     ) -> Result<Arc<QueueView>, BrokerError> {
-        self.queues_view()?;
+        self.node.shared_member_view()?;
         self.node.confirm_metadata().await?;
         self.queue(name, id)
     }

@@ -97,7 +97,6 @@ impl QueueService {
                 Holding::MessageAlone => return Ok((v1::WorkDelivery::default(), Sequel::Respond)),
             }
         }
-        let level = self.node.shared_view().feature_level;
         let (mut delivery, mut pending) = (v1::WorkDelivery::default(), Vec::new());
         // When the first of the locks began to run.
         let locked_at = OnceLock::new();
@@ -120,12 +119,12 @@ impl QueueService {
                 partition,
                 count: loss.count,
                 next_offset: wire_offset(loss.next_offset),
-                receipt: Some(receipts::to_wire(partition, loss.receipt, level)),
+                receipt: Some(receipts::to_wire(partition, loss.receipt)),
             }));
             let (count, taken_before) = (acquired.messages.len(), delivery.messages.len());
             delivery
                 .messages
-                .extend(acquired.messages.into_iter().map(|it| to_wire(partition, it, level)));
+                .extend(acquired.messages.into_iter().map(|it| to_wire(partition, it)));
             let bytes = held_bytes(&delivery.messages[taken_before..]);
             match acquired.pending {
                 Some(locks) => pending.push((partition, locks)),
@@ -261,8 +260,8 @@ fn partition_of(message: &v1::QueueMessage) -> u32 {
     message.receipt.unwrap_or_default().partition
 }
 
-fn to_wire(partition: u32, message: Message, feature_level: u32) -> v1::QueueMessage {
+fn to_wire(partition: u32, message: Message) -> v1::QueueMessage {
     let Message { receipt, delivery_count, record } = message;
-    let receipt = receipts::to_wire(partition, receipt, feature_level);
+    let receipt = receipts::to_wire(partition, receipt);
     v1::QueueMessage { receipt: Some(receipt), record: Some(record.into()), delivery_count }
 }

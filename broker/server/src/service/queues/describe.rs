@@ -167,7 +167,7 @@ impl QueueService {
         self.authorizer.check_authenticated(principal)?;
         let (text, request) = (request.text, request.list.unwrap_or_default());
         let count_max = count_or(request.count_max, PAGE_MAX, PAGE_MAX)?;
-        let view = self.queues_view()?;
+        let view = self.node.shared_member_view()?;
         let selected = view.queues.values().filter(|queue| {
             queue.name > request.after
                 && (request.topic.is_empty() || queue.topic == request.topic)

@@ -14,7 +14,7 @@ use super::{QueueService, select_partitions};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{KeptFilters, QueueView};
-use crate::error::{BrokerError, check_feature_level};
+use crate::error::BrokerError;
 use crate::service::CallError;
 use crate::service::error::invalid;
 
@@ -46,10 +46,7 @@ impl QueueService {
     ) -> Result<Option<Kept>, CallError> {
         let level = self.node.feature_level();
         let filter = &after.settings.filter;
-        let loses_nothing = filter.is_none() || *filter == before.settings.filter;
         match waiting {
-            // There are no kept filters yet.
-            Waiting::Discard if level < feature_level::KEPT_FILTERS => Ok(None),
             Waiting::Discard if level < feature_level::SAFE_QUEUES => {
                 Ok(Some(Kept::Replace(KeptFilterList::default())))
             }
@@ -60,10 +57,8 @@ impl QueueService {
                 Ok(Some(Kept::Replace(KeptFilterList { filters: kept.to_wire() })))
             }
             Waiting::Keep if filter.is_none() && !before.kept_filters.has_discarded() => Ok(None),
-            Waiting::Keep if loses_nothing && level < feature_level::KEPT_FILTERS => Ok(None),
             // An unchanged filter needs the offsets too, in case another request changes it first.
             Waiting::Keep => {
-                check_feature_level("keeping waiting events", feature_level::KEPT_FILTERS, level)?;
                 let offsets = KeptFilters::offsets_to_wire(&self.waiting_offsets(before).await?);
                 Ok(Some(Kept::Keep(WaitingOffsets { offsets })))
             }
@@ -124,11 +119,6 @@ impl QueueService {
         let node = self.authorizer.authorize_admin(principal, Operation::ALTER, resource).await?;
         let queue = self.latest_queue(&name, 0).await?;
         self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&queue.topic))?;
-        check_feature_level(
-            "keeping waiting events",
-            feature_level::KEPT_FILTERS,
-            node.feature_level(),
-        )?;
         let topic = self.queue_topic(&queue)?;
         for partition in filters.iter().filter_map(|it| it.offsets.keys().next_back()) {
             select_partitions(&topic, Some(*partition))?;

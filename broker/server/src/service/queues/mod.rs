@@ -20,7 +20,6 @@ mod workers;
 
 use std::sync::Arc;
 
-use highwater_wire::feature_level;
 use highwater_wire::v1;
 use tokio::sync::watch;
 
@@ -46,10 +45,10 @@ use crate::access::rights::Operation;
 use crate::access::{AuthMethod, Principal, Resource, Right};
 use crate::budget::ReadLimits;
 use crate::cluster::peer::PeerCalls;
-use crate::cluster::{Node, QueueId, QueueView, SharedView, TopicView};
+use crate::cluster::{Node, QueueId, QueueView, TopicView};
 use crate::config::Config;
 use crate::env::Clock;
-use crate::error::{BrokerError, QueueErrorKind, check_feature_level};
+use crate::error::{BrokerError, QueueErrorKind};
 use crate::metrics::Metrics;
 use crate::queues::Queues;
 
@@ -101,16 +100,9 @@ impl QueueService {
         })
     }
 
-    /// Returns the view, if the cluster supports queues.
-    pub(super) fn queues_view(&self) -> Result<Arc<SharedView>, BrokerError> {
-        let view = self.node.shared_member_view()?;
-        check_feature_level("a queue", feature_level::QUEUES, view.feature_level)?;
-        Ok(view)
-    }
-
     /// Looks up a queue in this node's metadata. `id` is the ID that the caller expects, or 0.
     pub(super) fn queue(&self, name: &str, id: QueueId) -> Result<Arc<QueueView>, BrokerError> {
-        let view = self.queues_view()?;
+        let view = self.node.shared_member_view()?;
         let queue = view.queues.get(name).filter(|queue| id == 0 || queue.id == id);
         queue.cloned().ok_or_else(|| QueueErrorKind::unknown(name))
     }

@@ -1,7 +1,6 @@
 //! Purges a queue, or counts what a purge would finish.
 
 use futures::{FutureExt, StreamExt};
-use highwater_wire::feature_level;
 use highwater_wire::internal::PurgeMessages;
 use highwater_wire::internal::call_queue_request::Request;
 use highwater_wire::v1;
@@ -10,7 +9,6 @@ use super::routing::CONCURRENT_CALLS_MAX;
 use super::{QueueService, parse_offset, select_partitions};
 use crate::access::Principal;
 use crate::access::rights::Operation;
-use crate::error::check_feature_level;
 use crate::service::CallError;
 
 impl QueueService {
@@ -21,7 +19,6 @@ impl QueueService {
     ) -> Result<v1::PurgeQueueResponse, CallError> {
         let v1::PurgeQueueRequest { queue: name, queue_id, end_offsets, validate_only } = request;
         self.queue_to_operate(principal, &name).await?;
-        check_feature_level("purging a queue", feature_level::PURGE, self.node.feature_level())?;
         let queue = &self.find_queue(&name, queue_id).await?;
         let topic = self.queue_topic(queue)?;
         let mut ends = Vec::new();

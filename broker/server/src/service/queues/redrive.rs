@@ -1,39 +1,15 @@
 //! Converts `QueueService.Redrive` to the steps in which leaders process dead letters.
 
-use highwater_wire::internal::ProcessLetters;
 use highwater_wire::v1::{
     self, DeadLetterAction, DeadLetterServiceProcessRequest as Request,
     DeadLetterServiceProcessResponse as Outcome,
 };
 
 use super::QueueService;
-use crate::cluster::QueueView;
 use crate::error::BrokerError;
-use crate::queues::letters_done;
 use crate::service::count;
 
-impl QueueService {
-    /// Serves a redrive that a node of version 0.3 has authorized and forwarded.
-    pub(super) async fn redrive_for_old_node(
-        &self,
-        queue: &QueueView,
-        partition: u32,
-        request: v1::QueueServiceRedriveRequest,
-    ) -> Result<v1::QueueServiceRedriveResponse, BrokerError> {
-        let Ok(topic) = self.node.topic(&queue.settings.dead_letter_topic, "") else {
-            return Ok(Default::default());
-        };
-        let ranges = bounded_ranges(&topic.name, &[], &vec![i64::MAX; topic.partitions.len()])?;
-        let request = Some(Request { ranges, ..to_step(request) });
-        let step = ProcessLetters { request, topic_id: topic.id.clone(), from_offset: 0 };
-        let part = self.queues.partition(queue, partition)?.process_letters(step).await?;
-        let has_progress = part.outcome.as_ref().is_none_or(|it| letters_done(it) > 0);
-        Ok(to_response(
-            &part.outcome.unwrap_or_default(),
-            part.next_offset.is_some() && has_progress,
-        ))
-    }
-}
+impl QueueService {}
 
 /// Limits a selection, which is empty for all letters, to the partitions' `ends`.
 pub(in crate::service) fn bounded_ranges(

@@ -90,7 +90,6 @@ impl QueueService {
                     | Request::Seek(_)
                     | Request::Retry(_)
                     | Request::Skip(_)
-                    | Request::Redrive(_)
                     | Request::Purge(PurgeMessages { validate_only: false, .. })
             )
         ) || matches!(&call.request, Some(Request::Letters(step))
@@ -153,11 +152,6 @@ impl QueueService {
                 let purged = partition()?.purge(end_offset, validate_only).await?;
                 response.changed = purged.count;
                 response.purged_to = wire_offset(purged.end_offset);
-            }
-            Request::Redrive(redrive) => {
-                let redriven =
-                    self.redrive_for_old_node(&*queue()?, call.partition, redrive).boxed().await?;
-                response.redriven = Some(redriven);
             }
             Request::Letters(step) => {
                 response.letters = Some(partition()?.process_letters(step).boxed().await?);

@@ -1,27 +1,20 @@
 //! Setting and listing quotas.
 
-use highwater_wire::feature_level;
 use highwater_wire::internal::AlterQuota;
 use highwater_wire::internal::edit_access::Edit;
 
 use super::QuotaService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Quotas, Resource, Right};
-use crate::error::{BrokerError, check_feature_level};
+use crate::error::BrokerError;
 use crate::service::authorizer::audit::qualified;
 use crate::service::error::invalid;
 use crate::service::format_quota;
 
 /// Fails unless a cluster at this feature level can store a quota for the change's subject.
-pub(in crate::service) fn check_quota_subject(
-    change: &AlterQuota,
-    level: u32,
-) -> Result<(), BrokerError> {
+pub(in crate::service) fn check_quota_subject(change: &AlterQuota) -> Result<(), BrokerError> {
     if change.client_id.is_none() && change.user.is_empty() {
         return Err(invalid("user", "specify a user, or '*' for the default quota"));
-    }
-    if change.client_id.is_some() {
-        check_feature_level("a quota by client ID", feature_level::CLIENT_QUOTAS, level)?;
     }
     Ok(())
 }
@@ -39,7 +32,7 @@ impl QuotaService {
             .authorize_admin(principal, Operation::ALTER_CONFIGS, Resource::Cluster)
             .await?;
         let view = node.shared_member_view()?;
-        check_quota_subject(&change, view.feature_level)?;
+        check_quota_subject(&change)?;
         let (user, client_id) = (change.user.clone(), change.client_id.clone().unwrap_or_default());
         let edit = Edit::AlterQuota(change);
         if is_dry_run {

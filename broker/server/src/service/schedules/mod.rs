@@ -146,7 +146,7 @@ impl ScheduleService {
         timeout: Option<Duration>,
     ) -> Result<v1::DeclareScheduleResponse, PublishError> {
         let (deadline, is_write) = (self.schedules.deadline(timeout), !request.validate_only);
-        self.schedules.check_recurring_usable()?;
+        self.schedules.check_ready()?;
         let declaration = Declaration::new(request, self.clock.wall_ms())?;
         let request = declaration.request();
         let topic = self.target(&request.topic, is_write).await?;
@@ -171,7 +171,7 @@ impl ScheduleService {
     ) -> Result<(), BrokerError> {
         self.authorizer.authorize(principal, Right::Publish, Resource::Topic(&request.topic))?;
         reject_internal_topic(&request.topic)?;
-        self.schedules.check_recurring_usable()?;
+        self.schedules.check_ready()?;
         let declaration = Declaration::new(request, self.clock.wall_ms())?;
         let topic = state.topic(&declaration.request().topic)?;
         state.shared_view().mirrors.check_writable(&topic.name)?;
@@ -206,7 +206,7 @@ impl ScheduleService {
     /// Returns the topic of new schedules.
     async fn target(&self, name: &str, may_create: bool) -> Result<Arc<TopicView>, PublishError> {
         reject_internal_topic(name)?;
-        self.schedules.check_usable()?;
+        self.schedules.check_ready()?;
         self.faults.check(FaultPoint::Publish, name)?;
         if !self.node.shared_view().topics.contains_key(name) {
             // The client may just have created it through another node.
@@ -248,7 +248,7 @@ impl ScheduleService {
         timeout: Option<Duration>,
     ) -> Result<ScheduleDetail, CallError> {
         self.authorizer.check_authenticated(principal)?;
-        self.schedules.check_usable()?;
+        self.schedules.check_ready()?;
         let deadline = self.schedules.deadline(timeout);
         let topic = self.resolve(principal, id, topic, Operation::DESCRIBE, deadline).await?;
         let (mut schedule, recurring) = self.schedules.read(id, &topic, deadline).await?;
@@ -313,7 +313,7 @@ impl ScheduleService {
         timeout: Option<Duration>,
     ) -> Result<v1::Schedule, CallError> {
         self.authorizer.check_authenticated(principal)?;
-        self.schedules.check_usable()?;
+        self.schedules.check_ready()?;
         let deadline = self.schedules.deadline(timeout);
         if request.topic.is_empty() {
             request.topic =
@@ -350,10 +350,6 @@ impl ScheduleService {
         if !filter.topic.is_empty() {
             let right = if include_records { Right::Consume } else { Right::See };
             self.authorizer.authorize(principal, right, Resource::Topic(&filter.topic))?;
-        }
-        // `export` lists recurring schedules at any feature level.
-        if !request.only_recurring {
-            self.schedules.check_usable()?;
         }
         let is_visible = |schedule: &v1::Schedule| {
             let topic = Resource::Topic(&schedule.topic);

@@ -52,10 +52,6 @@ impl SchemaService {
     ) -> Result<Vec<TopicSubject>, CallError> {
         self.authorizer.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
         let (mut own, mut of_records) = (Vec::new(), Vec::new());
-        // Below the registry's feature level, there are no subjects.
-        if self.schemas.check_usable().is_err() {
-            return Ok(own);
-        }
         let mut request = v1::SchemaServiceListSubjectsRequest {
             prefix: format!("{topic}-"),
             ..Default::default()

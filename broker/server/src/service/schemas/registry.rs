@@ -200,7 +200,7 @@ impl SchemaService {
                 self.authorizer.authorize_subject(principal, SubjectAction::Manage, subject)?
             }
         }
-        self.schemas.check_usable()?;
+        self.schemas.check_ready()?;
         let response = self.schemas.update_settings(request.clone()).await?;
         self.authorizer.audit_schema_change(principal, subject, describe_update(&request));
         Ok(response)
@@ -222,7 +222,7 @@ impl SchemaService {
         request: v1::SchemaIdServiceReserveRequest,
     ) -> Result<v1::SchemaIdServiceReserveResponse, CallError> {
         self.authorizer.authorize_registry_settings(principal)?;
-        self.schemas.check_usable()?;
+        self.schemas.check_ready()?;
         let ids = request.ids.ok_or_else(|| BrokerError::InvalidArgument {
             field: "ids".to_owned(),
             why: "is missing".to_owned(),
@@ -238,7 +238,7 @@ impl SchemaService {
     /// Admits a request that names no subject. Its results must be filtered.
     fn admit_to_registry(&self, principal: &Principal) -> Result<(), BrokerError> {
         self.authorizer.check_authenticated(principal)?;
-        self.schemas.check_usable()
+        self.schemas.check_ready()
     }
 
     /// Admits a request for `subject`. The caller must also be allowed to read the subjects that
@@ -258,7 +258,7 @@ impl SchemaService {
                 &reference.subject,
             )?;
         }
-        self.schemas.check_usable()
+        self.schemas.check_ready()
     }
 }
 

@@ -98,7 +98,7 @@ impl ShareService {
         self.authorizer.authorize(principal, Right::Consume, Resource::Group(&request.group))?;
         check_group_name(&request.group)?;
         check_member_id(&request.member_id)?;
-        self.queue_service.queues_view().map(drop)
+        self.node.shared_member_view().map(drop)
     }
 
     pub(super) fn share_topics<'a>(

@@ -33,7 +33,7 @@ impl ShareService {
                 .authorize(principal, Right::See, Resource::Topic(topic))
                 .map_err(|_| MemberError::HiddenTopic)?;
         }
-        self.queue_service.queues_view()?;
+        self.node.shared_member_view()?;
         let (service, caller) = (Arc::clone(self), principal.clone());
         let is_visible =
             memoize(move |topic| service.authorizer.may_see(&caller, Resource::Topic(topic)));

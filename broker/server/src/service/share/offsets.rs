@@ -58,7 +58,7 @@ impl ShareService {
     ) -> Result<Vec<ShareTopicOffsets<Option<ShareOffset>>>, BrokerError> {
         self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
         check_group_name(group)?;
-        let view = self.queue_service.queues_view()?;
+        let view = self.node.shared_member_view()?;
         let topics = topics.unwrap_or_else(|| {
             let mut topics = topics_of(&view, group);
             topics.retain(|topic, _| self.authorizer.may_see(principal, Resource::Topic(topic)));
@@ -99,7 +99,7 @@ impl ShareService {
         topics: Vec<(String, Vec<(i32, i64)>)>,
     ) -> Result<Vec<ShareTopicOffsets<()>>, BrokerError> {
         self.authorizer.authorize(principal, Right::Consume, Resource::Group(group))?;
-        self.queue_service.queues_view()?;
+        self.node.shared_member_view()?;
         let may_create = true;
         self.groups.check_share_group_is_empty(group, may_create).await?;
         let mut results = Vec::with_capacity(topics.len());

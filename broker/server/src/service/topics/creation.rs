@@ -129,7 +129,7 @@ impl TopicCreation<'_> {
         topic_config::check_and_normalize(&mut topic.config)?;
         topic_config::check_combination(&topic.config)?;
         topic_config::check_replicas(&topic.config, count(replicas))?;
-        topic_config::adapt_to_level(None, &mut topic.config, &[], node.feature_level())?;
+        topic_config::check_level(&topic.config, node.feature_level())?;
         let has_store = self.service.config.remote.is_configured();
         topic_config::check_tiering(self.name, &topic.config, has_store)?;
         Ok((topic, count(replicas)))

@@ -213,7 +213,7 @@ impl TopicService {
         }
         topic_config::check_change(&topic.config, set, unset)?;
         topic_config::check_replicas(set, replication_factor(topic))?;
-        topic_config::adapt_to_level(Some(&topic.config), set, unset, self.node.feature_level())?;
+        topic_config::check_level(set, self.node.feature_level())?;
         let grows = *partitions > 0 && cluster::check_partitions(topic, *partitions)? > 0;
         if grows || !topic_config::is_local_change(&topic.config, set, unset) {
             self.node.check_writable(name)?;

@@ -1,10 +1,9 @@
 //! Reads a publish request's conditions: `?expected_offset=` and the `Idempotency-Key` header.
 
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::{HeaderMap, HeaderName};
 use highwater_wire::conditions::check_name;
 use highwater_wire::v1;
 
-use crate::service::PublishPermit;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
@@ -12,23 +11,6 @@ pub(super) const EXPECTED_OFFSET: &str = "expected_offset";
 /// The response header that marks the repeat of an earlier request.
 pub(super) const REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
 const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
-/// The response header that marks a request which was published without deduplication.
-const KEY_IGNORED: HeaderName = HeaderName::from_static("idempotency-key-ignored");
-
-/// Removes the request's key if the cluster cannot store it yet, and returns the response headers
-/// that report this. The release that such a cluster is upgrading from accepts these requests.
-pub(super) fn remove_unsupported_key(
-    headers: &mut HeaderMap,
-    permit: &PublishPermit<'_>,
-) -> HeaderMap {
-    let mut warning = HeaderMap::new();
-    if headers.contains_key(IDEMPOTENCY_KEY) && permit.predates_conditions() {
-        headers.remove(IDEMPOTENCY_KEY);
-        let why = "needs feature level 6: upgrade all nodes and run 'broker-cli cluster finalize'";
-        warning.insert(KEY_IGNORED, HeaderValue::from_static(why));
-    }
-    warning
-}
 
 /// Returns the request's conditions, if it has any.
 pub(super) fn read(

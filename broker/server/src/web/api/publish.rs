@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Request, State};
+use axum::http::HeaderMap;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -72,14 +73,13 @@ pub(super) async fn publish(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let (mut head, body) = request.into_parts();
+    let (head, body) = request.into_parts();
     let body = EncodedBody::new(&head.headers, body)?;
     let permit =
         web.service.produce().begin_publish(&caller.principal, &topic, body.bytes()).await?;
     let parameters = Parameters::read(query(&head.uri), &PARAMETERS)?;
     let partition = parameters.number("partition")?;
     let choices = schema_choices(&parameters)?;
-    let warning = conditions::remove_unsupported_key(&mut head.headers, &permit);
     let conditions = conditions::read(&head.headers, &parameters)?;
     let deferral =
         Deferral::read(&topic, &parameters, conditions.as_ref(), web.service.clock.wall_ms())?;
@@ -105,7 +105,7 @@ pub(super) async fn publish(
             publish_each(permit, &caller, records.collect(), conditions).await?
         }
     };
-    Ok((warning, response).into_response())
+    Ok(response.into_response())
 }
 
 /// Publishes events in their JSON form, or bare values. The parameters `key` and `partition`
@@ -116,14 +116,14 @@ pub(super) async fn publish_batch(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let (mut head, body) = request.into_parts();
+    let (head, body) = request.into_parts();
     let body = EncodedBody::new(&head.headers, body)?;
     // The quota is charged for the records, whose size does not follow from the body's.
     let permit = web.service.produce().begin_publish(&caller.principal, &topic, None).await?;
     let parameters = Parameters::read(query(&head.uri), &BATCH_PARAMETERS)?;
     let default_partition = parameters.number("partition")?;
     let choices = schema_choices(&parameters)?;
-    let mut warning = conditions::remove_unsupported_key(&mut head.headers, &permit);
+    let mut warning = HeaderMap::new();
     let conditions = conditions::read(&head.headers, &parameters)?;
     let deferral =
         Deferral::read(&topic, &parameters, conditions.as_ref(), web.service.clock.wall_ms())?;

@@ -13,7 +13,12 @@ async fn admin(nodes: &Nodes) -> Admin {
 }
 
 async fn create_internal(nodes: &Nodes, replicas: u32) {
-    nodes.broker(0).node().create_topic(INTERNAL, 2, replicas, [].into()).await.unwrap();
+    nodes
+        .broker(0)
+        .node()
+        .create_assigned_topic(INTERNAL, 2, replicas, Vec::new(), [].into())
+        .await
+        .unwrap();
 }
 
 async fn set_factor(nodes: &Nodes, topic: &str, replication_factor: u32) {
@@ -31,8 +36,8 @@ async fn set_factor(nodes: &Nodes, topic: &str, replication_factor: u32) {
 /// Returns each partition's number of replicas, as soon as the cluster is healthy and idle.
 async fn settled_replicas(nodes: &Nodes, topic: &str) -> Vec<usize> {
     healthy(nodes, 0).await;
-    let view = nodes.broker(0).node().view();
-    view.topics[topic].partitions.iter().map(|it| it.replicas.len()).collect()
+    let view = nodes.broker(0).node().shared_view();
+    view.topics.get(topic).unwrap().partitions.iter().map(|it| it.replicas.len()).collect()
 }
 
 async fn until_problem(admin: &Admin, text: &str, needs_operator: bool) {
@@ -45,9 +50,7 @@ async fn until_problem(admin: &Admin, text: &str, needs_operator: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn internal_topic_follows_the_cluster_size_unless_an_operator_sets_its_factor() {
-    let mut nodes = Nodes::prepare(|_| {});
-    (0..3).for_each(|index| nodes.set_level(index, 6));
-    nodes.run_all().await;
+    let mut nodes = Nodes::start(|_| {}).await;
     // As in a cluster that grew under an older release.
     create_internal(&nodes, 1).await;
     create(&nodes, 1, 1).await;
@@ -87,7 +90,10 @@ async fn recovered_partition_is_a_problem_until_it_has_its_replicas_or_a_lower_f
     let new = nodes.prepare_extra_node();
     nodes.run(new).await;
     until("a second replica", async || {
-        nodes.broker(0).node().view().topics["orders"].partitions[0].replicas.len() == 2
+        nodes.broker(0).node().shared_view().topics.get("orders").unwrap().partitions[0]
+            .replicas
+            .len()
+            == 2
     })
     .await;
     until_problem(&admin, "--replication-factor 2", false).await;

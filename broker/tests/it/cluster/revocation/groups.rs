@@ -1,6 +1,5 @@
 //! Rules for an identity provider's groups on a cluster, and during its upgrade.
 
-use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_proto::admin_socket::TARGET_NODE_KEY;
 use highwater_proto::v1;
 use highwater_proto::v1::acl_service_client::AclServiceClient;
@@ -94,36 +93,4 @@ async fn groups_reach_other_nodes_in_sessions_and_forwarded_calls() {
         })
         .await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn groups_grant_nothing_and_accept_no_deny_rule_until_the_upgrade_is_complete() {
-    let provider = Provider::start().await;
-    let mut rig = TestCluster::prepare(|config| {
-        provider.configure_groups(config);
-        config.auth_metadata_age_ms_max = 60_000;
-    })
-    .await;
-    rig.nodes.set_level(2, 7);
-    rig.nodes.run_all().await;
-    let root = rig.enable_auth("root").await;
-    let guest = Credential { secret: provider.member_token("root", &["guests"]), ..root.clone() };
-    let operator =
-        Credential { user: "eve".into(), secret: provider.member_token("eve", &["ops"]) };
-    GroupRules::Allow.store(&rig, 0, &root).await;
-    rig.until(0, &operator, Outcome::Denied).await;
-    rig.until(0, &guest, Outcome::Accepted).await;
-    let web = rig.nodes.broker(0).web_addr().unwrap();
-    let browser = Browser::log_in(web, "", &guest.secret).await;
-    let deny = root.sign(v1::CreateAclsRequest { acls: on_everything("Group:guests", true) });
-    let rejected = AclServiceClient::new(rig.nodes.clients(0).channel()).create_acls(deny).await;
-    assert!(rejected.unwrap_err().message().contains("cluster finalize"));
-
-    rig.nodes.stop(2).await;
-    rig.nodes.set_level(2, FEATURE_LEVEL);
-    rig.nodes.run_all().await;
-    rig.until(0, &operator, Outcome::Accepted).await;
-    GroupRules::AllowAndDeny.store(&rig, 0, &root).await;
-    rig.until(0, &guest, Outcome::Denied).await;
-    assert_eq!(browser.get(web, "/nodes").await.code, 403, "a session with unknown groups");
 }

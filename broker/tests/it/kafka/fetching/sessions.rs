@@ -229,7 +229,8 @@ async fn session_follows_a_recreated_topic_by_name_but_not_by_id() {
     let mut by_name = SessionConsumer::connect(&broker, 1).await;
     let mut by_id = SessionConsumer::connect(&broker, 1).await;
     by_id.version = 16;
-    by_id.topic.topic_id = broker.broker.node().view().topics["orders"].id.parse().unwrap();
+    by_id.topic.topic_id =
+        broker.broker.node().shared_view().topics.get("orders").unwrap().id.parse().unwrap();
     for consumer in [&mut by_name, &mut by_id] {
         assert_eq!(consumer.fetch().await[&0].error_code, 0);
         consumer.request.max_wait_ms = FOR_EVER_MS;

@@ -59,7 +59,7 @@ async fn forward_offset(
             offsets: vec![offset],
         }),
     });
-    let cluster_id = broker.broker.node().view().cluster_id.parse().unwrap();
+    let cluster_id = broker.broker.node().shared_view().cluster_id.parse().unwrap();
     request.metadata_mut().insert("highwater-cluster-id", cluster_id);
     let channel = Clients::connect(broker.broker.internal_addr()).channel();
     NodeServiceClient::new(channel).forward_transaction_offsets(request).await.map(drop)

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use highwater_client::{Code, CommittedOffset, PartitionCut, TopicListing};
+use highwater_client::{CommittedOffset, PartitionCut, TopicListing};
 
 use super::source::{Bounds, Source};
 use super::{Creator, none_if_topic_deleted, queues};
@@ -23,7 +23,6 @@ use crate::failure::Failure;
 const CONCURRENT_QUERIES: usize = 256;
 /// How many pauses may be lost before a run continues without one.
 const PAUSE_ATTEMPTS_MAX: usize = 3;
-const UNSUPPORTED: &str = "a node runs a version that cannot pause commits";
 
 /// Values by topic name and partition. A deleted topic has none.
 pub(super) type ByPartition<T> = BTreeMap<(String, u32), T>;
@@ -62,10 +61,7 @@ impl Creator<'_> {
             Pause::Held(groups, cuts) => (groups, Some(cuts), None),
             Pause::Failed(why) => (self.committed_offsets(topics).await?, None, Some(why)),
         };
-        let schedules = match self.has_schedules {
-            true => schedules::save(session, admin, staging, topics).await?,
-            false => BTreeMap::new(),
-        };
+        let schedules = schedules::save(session, admin, staging, topics).await?;
         self.add_new_partitions(topics).await?;
         let bounds = self.query(topics, async |source| source.bounds().await).await?;
         let extents: ByPartition<Extent> = match cuts {
@@ -92,10 +88,7 @@ impl Creator<'_> {
             let read = async {
                 let groups = self.committed_offsets(topics).await?;
                 let cuts = self.query(topics, async |source| source.cut().await).await?;
-                Ok(match cuts.into_iter().map(|(key, cut)| Some((key, cut?))).collect() {
-                    Some(cuts) => Pause::Held(groups, cuts),
-                    None => Pause::Failed(UNSUPPORTED.to_owned()),
-                })
+                Ok(Pause::Held(groups, cuts))
             };
             // A failed read ends the run, even if it has outlasted the pause.
             let mut failure = None;
@@ -105,9 +98,6 @@ impl Creator<'_> {
             match paused.map(Option::flatten) {
                 Ok(Some(pause)) => return Ok(pause),
                 Ok(None) => {}
-                Err(error) if error.code() == Code::Unimplemented => {
-                    return Ok(Pause::Failed(UNSUPPORTED.to_owned()));
-                }
                 Err(error) => return Ok(Pause::Failed(format!("cannot pause commits: {error}"))),
             }
         }

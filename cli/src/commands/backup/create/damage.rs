@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::Range;
 
-use highwater_client::{Admin, TopicListing, reason};
+use highwater_client::{Admin, TopicListing};
 
 use super::cut::ByPartition;
 use crate::commands::backup::warn;
@@ -24,9 +24,7 @@ pub(super) async fn find(admin: &Admin, topics: &[TopicListing], has_failed: boo
         admin.scrub_topics(&names).await
     };
     let scrubs = scrub.await.unwrap_or_else(|error| {
-        if error.reason() != reason::UNIMPLEMENTED {
-            warn_unchecked(&error);
-        }
+        warn_unchecked(&error);
         Vec::new()
     });
     if let Some(error) = scrubs.iter().find_map(|scrub| scrub.error.as_ref()) {

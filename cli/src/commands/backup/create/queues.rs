@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use highwater_client::dead_letters::Letters;
 use highwater_client::queue::{KeptFilter, Queue, QueueProgress};
-use highwater_client::{Admin, AdminError, Code, TopicListing, reason};
+use highwater_client::{Admin, AdminError, TopicListing, reason};
 
 use crate::backup::manifest::{
     ClosedLetters, PartitionCopy, Run, SavedFilter, SavedProgress, SavedQueue,
@@ -14,7 +14,7 @@ use crate::backup::manifest::{
 use crate::commands::Session;
 use crate::commands::backup::{CONCURRENT_REQUESTS, warn};
 use crate::commands::dead_letters::all_steps;
-use crate::commands::queue::{definitions_if_supported, share_group_configs, share_group_of};
+use crate::commands::queue::{definitions, share_group_configs, share_group_of};
 use crate::failure::Failure;
 
 type QueueSnapshot = (Queue, Vec<SavedProgress>, Option<ClosedLetters>, Vec<KeptFilter>);
@@ -80,15 +80,12 @@ pub(super) async fn read(
         let read = async {
             let (queue, progress) = admin.queue_progress(name).await?;
             // In this order, a filter that is replaced meanwhile is saved as a kept one.
-            let kept = match admin.kept_filters(name).await {
-                Err(error) if error.code() == Code::Unimplemented => Vec::new(),
-                kept => kept?,
-            };
+            let kept = admin.kept_filters(name).await?;
             Ok((queue, progress.into_iter().map(to_saved).collect(), closed, kept))
         };
         read_queue(session, name, read).await
     };
-    let mut queues = definitions_if_supported(session, admin).await?;
+    let mut queues = definitions(session, admin).await?;
     queues.retain(|queue| ids.contains(queue.topic_id.as_str()));
     let queues = stream::iter(queues).map(progress).buffered(CONCURRENT_REQUESTS);
     let queues: Vec<_> = queues.try_collect().await?;

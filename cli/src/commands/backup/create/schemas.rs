@@ -6,7 +6,6 @@ use crate::backup::manifest::SavedSchemas;
 use crate::backup::repository::Repository;
 use crate::backup::schemas;
 use crate::backup::staging::Staging;
-use crate::commands::Session;
 use crate::commands::backup::warn;
 use crate::commands::schema::read;
 use crate::failure::Failure;
@@ -14,12 +13,11 @@ use crate::failure::Failure;
 /// Saves the whole registry, unless it is unused. This follows reading the records, so that the run
 /// has the schema of each. An unchanged registry reuses the files of the previous run.
 pub(super) async fn save(
-    session: &Session,
     client: &Client,
     repository: &Repository,
     staging: &Staging,
 ) -> Result<Option<SavedSchemas>, Failure> {
-    let snapshot = read::all_if_supported(session, &client.admin(), &client.schemas()).await?;
+    let snapshot = read::registry(&client.schemas()).await?;
     if snapshot.is_empty() && snapshot.highest_id() == 0 {
         return Ok(None);
     }

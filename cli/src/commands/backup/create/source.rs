@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use highwater_client::{
-    Admin, Code, FetchedBatches, Isolation, PartitionCut, Start, StoredBatch, TopicListing, reason,
+    Admin, FetchedBatches, Isolation, PartitionCut, Start, StoredBatch, TopicListing, reason,
 };
 
 use crate::backup::manifest::is_compacted;
@@ -72,14 +72,9 @@ impl Source<'_> {
         Ok(Bounds::from_fetch(&self.fetch(Start::Latest, 1, Isolation::Uncommitted).await?))
     }
 
-    /// Returns the committed transactions, or `None` if a node is too old to report them.
-    pub(super) async fn cut(&self) -> Result<Option<PartitionCut>, Failure> {
-        let cut = async {
-            match self.admin.partition_cut(&self.topic.name, &self.topic.id, self.partition).await {
-                Err(error) if error.code() == Code::Unimplemented => Ok(None),
-                cut => cut.map(Some),
-            }
-        };
+    /// Returns the committed transactions.
+    pub(super) async fn cut(&self) -> Result<PartitionCut, Failure> {
+        let cut = self.admin.partition_cut(&self.topic.name, &self.topic.id, self.partition);
         self.session.with_timeout(&format!("reading {self}"), cut).await
     }
 

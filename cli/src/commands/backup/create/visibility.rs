@@ -3,20 +3,17 @@
 
 use std::collections::BTreeSet;
 
-use highwater_client::{Admin, Code, TopicListing};
+use highwater_client::{Admin, TopicListing};
 
 use crate::backup::coverage::Hidden;
 use crate::commands::Session;
 use crate::commands::backup::{enforces_permissions, lacks_permission, warn};
-use crate::commands::queue::has_queues;
 use crate::failure::{Exit, Failure};
 
 /// The combined result of a run's checks.
 #[derive(Default)]
 pub(super) struct Visibility {
     hidden: BTreeSet<Hidden>,
-    /// Whether a broker was too old to report deny rules.
-    has_unknown_rules: bool,
 }
 
 impl Visibility {
@@ -36,12 +33,8 @@ impl Visibility {
         let mut needed: Vec<_> =
             selected.iter().map(|it| (Hidden::Topics, format!("see topic {it}"))).collect();
         needed.push((Hidden::Offsets, "see group *".to_owned()));
-        // Queues and schemas need the same feature level.
-        let has_queues = has_queues(session, admin).await?;
-        if has_queues {
-            needed.push((Hidden::Queues, "see queue *".to_owned()));
-            needed.push((Hidden::Schemas, "see subject *".to_owned()));
-        }
+        needed.push((Hidden::Queues, "see queue *".to_owned()));
+        needed.push((Hidden::Schemas, "see subject *".to_owned()));
         for (kind, permission) in needed {
             if !lacks_permission(session, admin, &permission).await? {
                 continue;
@@ -55,22 +48,14 @@ impl Visibility {
         }
 
         // A wildcard can be allowed although some of its names are denied.
-        let report = async {
-            match admin.backup_visibility(patterns).await {
-                Err(error) if error.code() == Code::Unimplemented => Ok(None),
-                report => report.map(Some),
-            }
-        };
-        let Some(report) = session.with_timeout("checking permissions", report).await? else {
-            self.has_unknown_rules = true;
-            return Ok(());
-        };
+        let report =
+            session.with_timeout("checking permissions", admin.backup_visibility(patterns)).await?;
         for (kind, is_hidden) in [
             (Hidden::Topics, report.hides_topics),
             (Hidden::TopicSettings, report.hides_topic_settings),
             (Hidden::Offsets, report.hides_groups),
-            (Hidden::Queues, report.hides_queues && has_queues),
-            (Hidden::Schemas, report.hides_subjects && has_queues),
+            (Hidden::Queues, report.hides_queues),
+            (Hidden::Schemas, report.hides_subjects),
         ] {
             if is_hidden {
                 self.add(kind, "because of a deny rule");
@@ -86,8 +71,7 @@ impl Visibility {
     }
 
     /// Returns the manifest's `hidden`.
-    pub(super) fn hidden(self) -> Option<BTreeSet<Hidden>> {
-        let is_unknown = self.hidden.is_empty() && self.has_unknown_rules;
-        (!is_unknown).then_some(self.hidden)
+    pub(super) fn hidden(self) -> BTreeSet<Hidden> {
+        self.hidden
     }
 }

@@ -41,7 +41,7 @@ impl Restorer<'_> {
             Ok(exceeded) => Err(Failure::error(exceeded.join("; ")).hint(
                 "raise the limit, or restore less with --topics, --skip-groups or --skip-queues",
             )),
-            Err(error) if matches!(error.code(), Code::Unimplemented | Code::PermissionDenied) => {
+            Err(error) if error.code() == Code::PermissionDenied => {
                 if arguments.dry_run {
                     warn(format!("the cluster's limits were not checked: {error}"));
                 }

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use highwater_client::feature_level;
 use highwater_client::{AdminError, Isolation, NewTopic, NodeState, Start, TopicListing, reason};
 
 use super::Restorer;
@@ -88,15 +87,6 @@ impl Restorer<'_> {
         let Self { session, admin, .. } = self;
         let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
         let level = cluster.broker.feature_level;
-        let has_schedules = topics.iter().any(|topic| !topic.copy.schedules.is_empty());
-        let required =
-            if has_schedules { feature_level::SCHEDULES } else { feature_level::COMPACTED_BATCHES };
-        if level < required {
-            let message =
-                format!("the cluster has feature level {level}; a restore requires {required}");
-            return Err(Failure::error(message)
-                .hint("upgrade all nodes and run 'broker-cli cluster finalize'"));
-        }
         topics.iter_mut().flat_map(|it| &mut it.queues).for_each(|it| it.upgrade_to(level));
         // A partition with replicas on dead nodes may never elect a leader.
         let live = cluster.nodes.iter().filter(|it| it.alive && it.state != NodeState::Draining);

@@ -15,9 +15,7 @@ use super::settings::Config;
 use crate::backup::manifest::SavedFilter;
 use crate::commands::backup::warn;
 use crate::commands::dead_letters::all_steps;
-use crate::commands::queue::{
-    definitions_if_supported, has_queues, share_group_configs, share_group_of,
-};
+use crate::commands::queue::{definitions, share_group_configs, share_group_of};
 use crate::failure::Failure;
 
 const SKIP_HINT: &str = "leave a queue out with --skip-queues NAME";
@@ -43,10 +41,6 @@ impl Restorer<'_> {
         let Self { session, admin, .. } = self;
         if queues(plan).next().is_none() {
             return Ok(());
-        }
-        if !has_queues(session, admin).await? {
-            return Err(Failure::error("the cluster's feature level does not include queues")
-                .hint("upgrade all nodes and run 'broker-cli cluster finalize', or add --skip-queues '*'"));
         }
         self.check_feature_level(plan).await?;
         let existing = self.existing_queues().await?;
@@ -90,19 +84,16 @@ impl Restorer<'_> {
     async fn check_feature_level(&self, plan: &Plan) -> Result<(), Failure> {
         let cluster = self.admin.cluster_info();
         let cluster = self.session.with_timeout("describing the cluster", cluster).await?;
-        let unsupported = queues(plan).find_map(|(_, SelectedQueue { name, saved, .. })| {
-            let (what, level) = if saved.partitions.iter().any(|it| it.unreported > 0) {
-                ("unreported losses", feature_level::SAFE_QUEUES)
-            } else if !saved.kept_filters.is_empty() {
-                ("events of an earlier filter", feature_level::KEPT_FILTERS)
-            } else {
-                return None;
-            };
-            let name = name.escape_debug();
-            (cluster.broker.feature_level < level)
-                .then(|| format!("queue '{name}' has {what}, which need feature level {level}"))
-        });
-        let Some(message) = unsupported else { return Ok(()) };
+        let has_losses =
+            |it: &&SelectedQueue| it.saved.partitions.iter().any(|it| it.unreported > 0);
+        let level = feature_level::SAFE_QUEUES;
+        let queue = queues(plan).map(|(_, queue)| queue).find(has_losses);
+        let Some(queue) = queue.filter(|_| cluster.broker.feature_level < level) else {
+            return Ok(());
+        };
+        let name = queue.name.escape_debug();
+        let message =
+            format!("queue '{name}' has unreported losses, which need feature level {level}");
         Err(Failure::error(message).hint(format!(
             "upgrade all nodes and run 'broker-cli cluster finalize', or {SKIP_HINT}"
         )))
@@ -144,7 +135,7 @@ impl Restorer<'_> {
     }
 
     pub(super) async fn existing_queues(&self) -> Result<BTreeMap<String, Queue>, Failure> {
-        let queues = definitions_if_supported(self.session, &self.admin).await?;
+        let queues = definitions(self.session, &self.admin).await?;
         Ok(queues.into_iter().map(|queue| (queue.name.clone(), queue)).collect())
     }
 
@@ -275,7 +266,7 @@ impl Restorer<'_> {
         for ranges in closed.ranges.chunks(Letters::RANGES_MAX) {
             let add = |it: Letters, &(partition, start, end)| it.range(partition, start..end);
             let letters = ranges.iter().fold(Letters::of_queue(&queue.name), add);
-            let lasting = [reason::UNIMPLEMENTED, reason::NOT_ALLOWED, reason::INVALID_ARGUMENT];
+            let lasting = [reason::NOT_ALLOWED, reason::INVALID_ARGUMENT];
             match all_steps(session, "closing", letters, async |it| admin.dismiss(it).await).await {
                 Err(failure) if lasting.iter().any(|it| failure.has_reason(it)) => {
                     warn(format!(

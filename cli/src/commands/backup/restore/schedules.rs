@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 use std::time::{Duration, UNIX_EPOCH};
 
-use highwater_client::feature_level;
 use highwater_client::{NewSchedule, PublishTime, ScheduleFilter, ScheduleState, reason};
 use serde::Serialize;
 
@@ -78,36 +77,12 @@ impl Restorer<'_> {
         outcome.map_err(|it| it.hint("change the topics' settings, and repeat the command"))
     }
 
-    /// Checks that the caller may create the schedules, and that the cluster supports them.
+    /// Checks that the caller may create the schedules.
     pub(super) async fn check_schedules(&self, topics: &[&SelectedTopic]) -> Result<(), Failure> {
         if topics.is_empty() {
             return Ok(());
         }
-        self.require(topics.iter().map(|topic| format!("publish topic {}", topic.name))).await?;
-
-        let mut has_recurring = false;
-        for topic in topics {
-            let mut batches = PartitionBatches::new(self.files, &topic.copy.schedules, 0);
-            while let Some(batch) = next_schedules(&mut batches, topic).await? {
-                has_recurring |= batch.iter().any(|it| it.recurrence.is_some());
-            }
-        }
-        if has_recurring { self.check_supports_recurring().await } else { Ok(()) }
-    }
-
-    async fn check_supports_recurring(&self) -> Result<(), Failure> {
-        let cluster =
-            self.session.with_timeout("describing the cluster", self.admin.cluster_info());
-        let level = cluster.await?.broker.feature_level;
-        if level >= feature_level::RECURRING {
-            return Ok(());
-        }
-        let message = format!(
-            "recurring schedules need feature level {}, not {level}",
-            feature_level::RECURRING
-        );
-        Err(Failure::error(message)
-            .hint("upgrade all nodes, and run 'broker-cli cluster finalize'"))
+        self.require(topics.iter().map(|topic| format!("publish topic {}", topic.name))).await
     }
 
     /// Creates the saved schedules that are not pending yet. A dry run only counts them.

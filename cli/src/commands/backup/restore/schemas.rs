@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use highwater_client::feature_level;
 use highwater_client::schema::{SchemaVersion, Schemas, UsedIds};
 
 use super::Restorer;
@@ -69,17 +68,6 @@ impl Restorer<'_> {
                 let [from, to] = [&job.topic.source, &job.topic.name].map(|it| it.clone() + suffix);
                 copy_subject(&mut source, &from, &to);
             }
-        }
-        let cluster = self.admin.cluster_info();
-        let cluster = self.session.with_timeout("describing the cluster", cluster).await?;
-        if cluster.broker.feature_level < feature_level::SCHEMAS {
-            let message = format!(
-                "the backup has schemas, which need feature level {}",
-                feature_level::SCHEMAS
-            );
-            return Err(Failure::error(message)
-                .hint("upgrade all nodes and run 'broker-cli cluster finalize'")
-                .and_hint(SKIP_HINT));
         }
         let import = Import::plan(registry, source, ExistingSettings::Keep).await;
         planned.import = Some(import.map_err(|failure| failure.and_hint(SKIP_HINT))?);

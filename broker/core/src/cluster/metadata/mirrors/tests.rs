@@ -29,7 +29,7 @@ impl Cluster {
     /// Has the topic `own`, and the mirror `m` of `m.*` with the topics `m.a` and `m.b`.
     fn new() -> Self {
         let mut cluster = Self { machine: machine(), mirror_id: 0 };
-        cluster.machine.state.feature_level = feature_level::MIRRORS;
+        cluster.machine.state.feature_level = feature_level::MIN;
         cluster.by_user(topic("own"), "");
         cluster.by_user(mirror("m", "m.*", true), "");
         cluster.mirror_id = cluster.mirror().id;
@@ -148,7 +148,6 @@ fn finish(ids: &[&str]) -> Change {
 #[test]
 fn switch_is_recorded_once_and_suspends_settings_as_its_topics_open() {
     let mut cluster = Cluster::new();
-    cluster.machine.state.feature_level = feature_level::MIRROR_RECORDS;
     cluster.by_mirror(set("m.a", ("retention.bytes", "5")), "");
     let survey = MirrorSurvey { topics: strings(&["m.a"]), ..Default::default() };
     cluster.change(Change::Survey(survey.clone()), "");

@@ -48,7 +48,7 @@ impl Salvage {
             state_machine: self.start.state_machine.clone(),
             ..derived.to_partial_checkpoint()
         };
-        let (log, ref files) = config.create_log(dir, start, self.names_log)?;
+        let (log, ref files) = config.create_log(dir, start)?;
         files.store_checkpoint(&checkpoint)?;
         let mut holes = self.rewrite_compacted(config, start)?;
 

@@ -13,7 +13,6 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_wire::feature_level;
 use highwater_wire::v1::FenceClaim;
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -211,10 +210,6 @@ impl Simulation {
 }
 
 impl Feature for Simulation {
-    fn feature_level(&self) -> u32 {
-        feature_level::CONDITIONS
-    }
-
     fn set_up(
         &mut self,
         random: &mut SmallRng,

@@ -13,7 +13,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_remote::format::Name;
 use highwater_wire::batch::{BatchBuilder, BatchHeader, Compression};
-use highwater_wire::feature_level;
 use highwater_wire::v1::Acks;
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -139,10 +138,6 @@ impl Simulation {
 }
 
 impl Feature for Simulation {
-    fn feature_level(&self) -> u32 {
-        feature_level::MIRROR_ENTRY
-    }
-
     fn set_up(
         &mut self,
         random: &mut SmallRng,

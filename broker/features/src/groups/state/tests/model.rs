@@ -53,10 +53,6 @@ impl Catalog for FixedTopics {
     fn metadata_index(&self) -> u64 {
         1
     }
-
-    fn stores_kafka_members(&self) -> bool {
-        true
-    }
 }
 
 /// A coordinator of one group, with its log.

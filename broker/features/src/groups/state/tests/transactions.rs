@@ -54,10 +54,6 @@ impl Catalog for OneTopic {
     fn metadata_index(&self) -> u64 {
         self.0
     }
-
-    fn stores_kafka_members(&self) -> bool {
-        true
-    }
 }
 
 fn transaction(id: i64) -> TransactionId {

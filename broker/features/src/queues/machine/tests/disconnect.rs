@@ -1,7 +1,5 @@
 //! Tests of what broken streams, shutdowns and transfers cost a message.
 
-use highwater_wire::feature_level;
-
 use super::*;
 
 fn with_limit(count: usize, max_deliveries: u32) -> TestPartition {
@@ -95,17 +93,6 @@ fn a_message_that_crashes_its_process_is_exhausted_without_the_others() {
         let QueueCounts { acknowledged, stuck, .. } = partition.counts();
         assert_eq!((acknowledged, stuck, crashes), (19, 1, expected), "{streams}, limit {limit}");
     }
-}
-
-#[test]
-fn an_outage_is_not_stored_below_its_feature_level() {
-    let mut partition = with_limit(1, 10);
-    partition.definitions.feature_level = feature_level::STORED_LOCKS;
-    partition.alter(|_| {});
-    partition.take(1);
-    partition.break_streams(&[1, 2]);
-    let failed = &partition.state().failed()[&0];
-    assert_eq!((failed.lost_workers, failed.outage), (1, 0));
 }
 
 #[test]

@@ -146,21 +146,6 @@ fn a_stream_stores_its_locks_only_once_it_is_silent() {
 }
 
 #[test]
-fn nothing_new_is_stored_before_an_upgrade_is_finalized() {
-    let mut partition = with_messages(100, |_| {});
-    partition.definitions.feature_level = 6;
-    partition.alter(|_| {});
-    partition.log[0] = Slot::Compacted;
-    partition.acquire(&worker(1), 1);
-    partition.queue().disconnect(&worker(1), Disconnect::Silent);
-    partition.commit_all();
-    assert!((0..=BUSY_SETTLEMENTS).all(|_| !partition.cycle(2)));
-    let (held, _) = partition.receive(1);
-    partition.post(Action::Extend, &held);
-    assert_eq!((partition.state().locks.iter().count(), partition.state().compacted), (0, 0));
-}
-
-#[test]
 fn a_busy_worker_waits_for_one_commit_in_each_cycle() {
     for (order, count) in [(QueueOrder::None, 3), (QueueOrder::Key, 3), (QueueOrder::Partition, 1)]
     {

@@ -13,10 +13,10 @@ use http::request::Parts;
 use http::{Request, Response, Uri, header};
 use parking_lot::Mutex;
 use tokio::net::UnixListener;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use super::call::ForwardedCall;
@@ -194,10 +194,6 @@ impl Router {
             upstreams.lock().remove(&node);
         }
         match Status::from_header_map(response.headers()).map(|status| status.code()) {
-            Some(Code::Unimplemented) if !has_arrived => Err(match is_admin {
-                true => not_forwarded(node, "it runs an older version; use its own socket"),
-                false => not_forwarded(node, "it runs an older version; upgrade it"),
-            }),
             // The status is in the headers, so there is no body.
             Some(_) => Ok(response),
             None => Ok(response.map(|body| forwarded.response_body(body))),

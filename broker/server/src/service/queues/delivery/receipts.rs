@@ -3,7 +3,6 @@
 //! JavaScript's numbers are exact only up to there, and ts-proto's default code throws on larger
 //! ones. A delivery ID has 64 bits, so its highest 11 travel in the unused bits of `generation`.
 
-use highwater_wire::feature_level;
 use highwater_wire::v1;
 
 use crate::error::BrokerError;
@@ -14,16 +13,14 @@ use crate::service::wire_offset;
 const EXACT_BITS: u32 = f64::MANTISSA_DIGITS;
 const GENERATION_BITS: u32 = EXACT_BITS - (u64::BITS - EXACT_BITS);
 
-pub(super) fn to_wire(partition: u32, receipt: Receipt, feature_level: u32) -> v1::QueueReceipt {
-    let Receipt { offset, mut delivery_id, mut generation } = receipt;
-    if feature_level >= feature_level::SPLIT_RECEIPTS {
-        generation |= (delivery_id >> EXACT_BITS) << GENERATION_BITS;
-        delivery_id &= (1 << EXACT_BITS) - 1;
-    }
+pub(super) fn to_wire(partition: u32, receipt: Receipt) -> v1::QueueReceipt {
+    let Receipt { offset, delivery_id, generation } = receipt;
+    let generation = generation | (delivery_id >> EXACT_BITS) << GENERATION_BITS;
+    let delivery_id = delivery_id & ((1 << EXACT_BITS) - 1);
     v1::QueueReceipt { partition, offset: wire_offset(offset), delivery_id, generation }
 }
 
-/// Parses a receipt of any feature level.
+/// Parses a receipt that [`to_wire`] has made.
 pub(in crate::service::queues) fn parse(
     receipt: &v1::QueueReceipt,
 ) -> Result<Receipt, BrokerError> {
@@ -43,15 +40,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn receipts_fit_javascript_numbers_and_earlier_ones_stay_valid(
+        fn receipts_fit_javascript_numbers(
             delivery_id: u64,
             generation in 0..1_u64 << GENERATION_BITS,
         ) {
             let receipt = Receipt { offset: 5, delivery_id, generation };
-            let (whole, split) = (to_wire(0, receipt, 6), to_wire(0, receipt, 7));
-            prop_assert_eq!((whole.delivery_id, whole.generation), (delivery_id, generation));
+            let split = to_wire(0, receipt);
             prop_assert!(split.delivery_id.max(split.generation) < 1 << 53);
-            prop_assert_eq!([parse(&whole).unwrap(), parse(&split).unwrap()], [receipt; 2]);
+            prop_assert_eq!(parse(&split).unwrap(), receipt);
         }
     }
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
-use highwater_wire::feature_level;
 use highwater_wire::shell;
 use highwater_wire::v1;
 use highwater_wire::v1::loss_service_preview_request::Change;
@@ -205,7 +204,7 @@ pub(super) async fn create(
             web.service.inspection().preview_consumer_loss(&caller.principal, change).await?;
         if (fields.text(CONFIRMED).is_none() || is_outdated(&fields, &preview))
             && let Some(question) =
-                settings_losses::ask(&preview, &fields, &known, "/queues", "/queues", false)
+                settings_losses::ask(&preview, &fields, &known, "/queues", "/queues")
         {
             let main = html! { h1 { "Create " (name) "?" } (question) };
             return Ok(web.page(&caller, "/queues", "New queue", main).into_response());
@@ -285,20 +284,18 @@ async fn ask_or_save(
     known: &[&str],
 ) -> Result<Response, HttpError> {
     let (principal, page) = (&caller.principal, paths::queue(&request.name, "/settings"));
-    let can_keep = web.service.cluster().broker_info().feature_level >= feature_level::KEPT_FILTERS;
     let choice = fields.text(CONFIRMED);
     let change = Change::UpdateQueue(request.clone());
     let preview = web.service.inspection().preview_consumer_loss(principal, change).await?;
     if (choice.is_none() || is_outdated(fields, &preview))
-        && let Some(question) =
-            settings_losses::ask(&preview, fields, known, &page, &page, can_keep)
+        && let Some(question) = settings_losses::ask(&preview, fields, known, &page, &page)
     {
         let task = frame::task(web, caller, &request.name, "Save the settings?", question);
         return Ok(task.into_response());
     }
     let mut update = v1::QueueFilterServiceUpdateRequest::default();
     update.update = Some(request);
-    update.discard_waiting = choice == Some(DISCARD) || !can_keep;
+    update.discard_waiting = choice == Some(DISCARD);
     web.service.queues().update_filter(principal, update).await?;
     Ok(redirect(&format!("{page}?done=saved")))
 }

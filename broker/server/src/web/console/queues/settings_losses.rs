@@ -22,7 +22,6 @@ pub(super) fn ask(
     known: &[&str],
     action: &str,
     cancel: &str,
-    can_keep: bool,
 ) -> Option<Html> {
     let mut others = preview.clone();
     let unmatched =
@@ -45,11 +44,7 @@ pub(super) fn ask(
         @if let Some(messages) = &unmatched {
             div.notice role="status" {
                 p { "The new filter does not match " strong { (messages) } "." }
-                @if can_keep {
-                    p { "Kept events are still delivered. New events must match the new filter." }
-                } @else {
-                    p { "They can be kept only after the cluster's upgrade is finalized." }
-                }
+                p { "Kept events are still delivered. New events must match the new filter." }
             }
         }
         form method="post" action=(action) {
@@ -59,7 +54,7 @@ pub(super) fn ask(
                 @if unmatched.is_none() {
                     button.danger name=(CONFIRMED) value=(KEEP) { "Continue" }
                 } @else {
-                    @if can_keep { button name=(CONFIRMED) value=(KEEP) { "Save and keep them" } }
+                    button name=(CONFIRMED) value=(KEEP) { "Save and keep them" }
                     button.danger name=(CONFIRMED) value=(DISCARD) { "Save and discard them" }
                 }
                 a.button href=(cancel) { "Go back" }

@@ -26,7 +26,7 @@ fn cluster(racks: &str, placed: &[&[NodeId]]) -> ClusterState {
     let partitions = (1..).zip(placed).map(partition).collect();
     let topic = TopicView { name: "orders".into(), id: "a".into(), partitions, config: [].into() };
     let mut metadata = Metadata {
-        feature_level: feature_level::BALANCE,
+        feature_level: feature_level::MIN,
         nodes: racks.clone().map(|(id, _)| (id, node(id))).collect(),
         topics: [topic].into_iter().collect(),
         next_replica_id: 10_000,
@@ -305,7 +305,6 @@ fn node_that_restarts_at_once_after_each_crash_loses_its_replicas() {
 #[test]
 fn node_that_restarts_at_once_after_each_crash_loses_its_vote() {
     let mut state = cluster("----", &[&[1, 2, 4]]);
-    Arc::make_mut(&mut state.metadata).feature_level = feature_level::REPLACED;
     let crash_for = |state: &mut ClusterState, time| {
         let node = &mut state.nodes[2];
         (node.is_on_probation, node.crashes, node.crashing_for) = (true, 9, Some(time));

@@ -143,7 +143,7 @@ use_clippy() {
     export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/check CC=true CXX=true AR=true
     export RUSTC_WORKSPACE_WRAPPER=clippy-driver CARGO_BUILD_WARNINGS=deny
     features=highwater-dev-features-broker/all
-    # The drivers for other brokers add 43 crates, so the default tier checks them only after a change.
+    # The drivers for other brokers add many crates, so the default tier checks them only after a change.
     if ! is_brief || ! git diff --quiet "${CI_BASE:-HEAD~}" -- bench Cargo.lock; then features+=,highwater-bench/compare; fi
 }
 

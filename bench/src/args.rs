@@ -46,16 +46,12 @@ pub(crate) enum Command {
     Schedules(SchedulesArgs),
     /// Compare the log engine with a bare loop that does the same I/O.
     Storage(StorageArgs),
-    /// Compare with other brokers and the machine's raw limits; scripts/compare starts the servers.
+    /// Measure this or another broker with one load generator; scripts/compare starts the servers.
     #[cfg(feature = "compare")]
     Compare(crate::compare::CompareArgs),
     /// Compare work queues with other brokers; scripts/compare --queues starts the servers.
     #[cfg(feature = "compare")]
     CompareQueues(crate::compare::queues::QueuesArgs),
-    /// Run the bare tonic server that `compare` uses as a baseline.
-    #[cfg(feature = "compare")]
-    #[command(hide = true)]
-    TonicLimit,
     /// Compare with other brokers; requires a build with `--features compare`.
     #[cfg(not(feature = "compare"))]
     Compare,

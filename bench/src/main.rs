@@ -77,11 +77,9 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Schedules(args) => return print(&runtime()?.block_on(schedules::run(&args))?),
         Command::Storage(args) => return storage::run(&args),
         #[cfg(feature = "compare")]
-        Command::Compare(args) => return runtime()?.block_on(compare::run(&args)),
+        Command::Compare(args) => return print(&runtime()?.block_on(compare::run(&args))?),
         #[cfg(feature = "compare")]
         Command::CompareQueues(args) => return runtime()?.block_on(compare::queues::run(&args)),
-        #[cfg(feature = "compare")]
-        Command::TonicLimit => return runtime()?.block_on(compare::serve_baseline()),
         #[cfg(not(feature = "compare"))]
         Command::Compare => bail!(
             "this build has no drivers for other brokers: use scripts/compare, or build with --features compare"

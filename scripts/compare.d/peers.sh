@@ -81,23 +81,21 @@ start_nats() {
 }
 
 start_rabbitmq() {
-    local amqp stream beam=
+    local amqp beam=
     take_port; amqp=$next_port
-    take_port; stream=$next_port
     take_port; export RABBITMQ_DIST_PORT=$next_port
     take_port; export ERL_EPMD_PORT=$next_port ERL_EPMD_ADDRESS=127.0.0.1
     mkdir "$work/rabbitmq"
-    printf '[rabbitmq_stream].\n' >"$work/rabbitmq/plugins"
-    printf 'listeners.tcp.1 = 127.0.0.1:%s\nstream.listeners.tcp.1 = 127.0.0.1:%s\n' "$amqp" "$stream" >"$work/rabbitmq/rabbitmq.conf"
+    printf '[].\n' >"$work/rabbitmq/plugins"
+    printf 'listeners.tcp.1 = 127.0.0.1:%s\n' "$amqp" >"$work/rabbitmq/rabbitmq.conf"
     run_beside rabbitmq env HOME="$work/rabbitmq" RABBITMQ_NODENAME=compare@localhost RABBITMQ_CONFIG_FILE="$work/rabbitmq/rabbitmq" \
         RABBITMQ_ENABLED_PLUGINS_FILE="$work/rabbitmq/plugins" RABBITMQ_MNESIA_BASE="$work/rabbitmq" \
         RABBITMQ_LOG_BASE="$work/rabbitmq" "$rabbitmq_server"
     wait_for_port "$amqp" rabbitmq
-    wait_for_port "$stream" rabbitmq
     # What was started is a shell; the server is its child.
     beam=$(pgrep -P "${started[-1]}" beam.smp || true)
     [ -z "$beam" ] || started+=("$beam")
-    options+=(--server "rabbitmq=127.0.0.1:$amqp,127.0.0.1:$stream@${started[-1]}")
+    options+=(--server "rabbitmq=127.0.0.1:$amqp@${started[-1]}")
 }
 
 # Writes a launcher for Java class $1, with the heap of kafka-producer-perf-test, and adds it as option --$2.

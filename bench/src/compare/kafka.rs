@@ -4,7 +4,6 @@
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -18,14 +17,10 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::peer::{
-    Ack, BATCH_BYTES_MAX, Driver, LongLivedStream, Peer, Publisher, RECORD_OVERHEAD_BYTES, Values,
-    long_lived_settings,
+    Ack, BATCH_BYTES_MAX, Driver, LONG_LIVED_STREAM, LongLivedStream, Publisher,
+    RECORD_OVERHEAD_BYTES, Values, long_lived_settings,
 };
-use super::plan::side;
-use super::stock::StockProducers;
-use super::{Server, Side, Workload};
 use crate::env::{Clock, spawn, unix_ms};
-use crate::report::RunResult;
 
 /// Requests in flight per connection, as in Kafka's clients. Records that arrive meanwhile go into
 /// the next request.
@@ -53,118 +48,9 @@ const METADATA: Api = Api(3, 4);
 const CREATE_TOPICS: Api = Api(19, 2);
 const DELETE_TOPICS: Api = Api(20, 1);
 
-/// The settings that a side adds to its topics.
-type TopicSettings = &'static [(&'static str, &'static str)];
-
-struct Kafka {
+pub(super) struct Kafka {
     /// The cluster's brokers. Topics have a replica on each.
-    addresses: Vec<String>,
-    settings: TopicSettings,
-}
-
-/// Adds a side for each durability setting that is compared.
-pub(super) async fn connect(
-    server: &Server,
-    producers: &Arc<StockProducers>,
-    sides: &mut Vec<Box<dyn Side>>,
-) -> anyhow::Result<()> {
-    let variants: &[(&str, &str, TopicSettings)] = match server.setting.as_str() {
-        "kafka" => &[
-            (side::KAFKA, "in the server's memory; synced by the kernel", &[]),
-            (side::KAFKA_FLUSH, "synced", &[("flush.messages", "1")]),
-        ],
-        "kafka-3" => {
-            &[(side::KAFKA_CLUSTER, "in the in-sync replicas' memory; synced by the kernel", &[])]
-        }
-        "highwater-3-kafka" => &[(side::CLUSTER_LISTENER, "synced on a majority", &[])],
-        "highwater-1-kafka-slow" => &[(side::LISTENER_SLOW, "synced, 2 ms added", &[])],
-        "baseline-kafka-slow" => &[(side::BASELINE_SLOW, "synced, 2 ms added", &[])],
-        _ => &[(side::LISTENER, "synced", &[])],
-    };
-    for (name, durability, settings) in variants {
-        let driver = Kafka { addresses: server.addresses.clone(), settings };
-        driver.connect_to_any().await?;
-        let peer = Peer::new(name, durability, &server.pids, driver);
-        sides.push(Box::new(KafkaSide {
-            peer,
-            producers: Arc::clone(producers),
-            stock_topics: AtomicU64::new(0),
-        }));
-    }
-    Ok(())
-}
-
-/// A side that runs the stock clients' workloads as well as this client's.
-struct KafkaSide {
-    peer: Peer<Kafka>,
-    producers: Arc<StockProducers>,
-    stock_topics: AtomicU64,
-}
-
-impl KafkaSide {
-    /// The topic of the current measurement of a stock client. It has the server's default
-    /// settings, which do not bound its size, so each measurement gets a new one.
-    fn stock_topic(&self) -> String {
-        let number = self.stock_topics.load(Ordering::Relaxed);
-        format!("stock-{number}{}", self.peer.driver.topic_suffix())
-    }
-}
-
-impl Side for KafkaSide {
-    fn name(&self) -> &str {
-        self.peer.name()
-    }
-
-    fn durability(&self) -> &'static str {
-        self.peer.durability()
-    }
-
-    fn pids(&self) -> &[u32] {
-        self.peer.pids()
-    }
-
-    fn supports(&self, workload: &Workload) -> bool {
-        match workload.client {
-            Some(client) => self.producers.has(client),
-            None => self.peer.supports(workload),
-        }
-    }
-
-    fn run<'a>(
-        &'a self,
-        workload: &'a Workload,
-        time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<RunResult>> {
-        let Some(client) = workload.client else { return self.peer.run(workload, time) };
-        async move {
-            let (addresses, topic) = (&self.peer.driver.addresses, self.stock_topic());
-            self.producers.publish(client, addresses, &topic, workload.record_bytes, time).await
-        }
-        .boxed()
-    }
-
-    fn prepare<'a>(&'a self, workload: &'a Workload) -> BoxFuture<'a, anyhow::Result<()>> {
-        async move {
-            if workload.client.is_some() {
-                self.stock_topics.fetch_add(1, Ordering::Relaxed);
-                let topic = self.stock_topic();
-                let created = self.peer.driver.create_with(&topic, workload.partitions, &[]).await;
-                ensure!(created.context("cannot create the topic")?, "'{topic}' already exists");
-            }
-            Ok(())
-        }
-        .boxed()
-    }
-
-    fn clean_up<'a>(&'a self, workload: &'a Workload) -> BoxFuture<'a, anyhow::Result<()>> {
-        async move {
-            match workload.client {
-                Some(_) => self.peer.driver.remove(&self.stock_topic()).await,
-                None => Ok(()),
-            }
-        }
-        .boxed()
-    }
+    pub(super) addresses: Vec<String>,
 }
 
 fn put_string(body: &mut BytesMut, text: &str) {
@@ -438,28 +324,15 @@ impl Kafka {
         Ok(())
     }
 
-    /// Sides that share a server share its topics, unless their settings differ.
-    fn topic_suffix(&self) -> String {
-        self.settings.iter().map(|(name, _)| format!("-{name}")).collect()
-    }
-
-    /// Creates a topic with the side's settings plus `extra_settings`, and waits for its leaders.
+    /// Creates a topic with one partition, and waits for its leader.
     /// Returns false if the topic already exists.
-    async fn create_with(
-        &self,
-        stream: &str,
-        partitions: u32,
-        extra_settings: &[(&str, String)],
-    ) -> anyhow::Result<bool> {
+    async fn create_with(&self, stream: &str, settings: &[(&str, String)]) -> anyhow::Result<bool> {
         let mut create = request(CREATE_TOPICS, 0);
         create.put_i32(1);
         put_string(&mut create, stream);
-        create.put_i32(i32::try_from(partitions)?);
+        create.put_i32(1);
         create.put_i16(i16::try_from(self.addresses.len())?);
         create.put_i32(0);
-        let own = self.settings.iter().map(|(name, value)| (*name, *value));
-        let settings: Vec<(&str, &str)> =
-            own.chain(extra_settings.iter().map(|(name, value)| (*name, value.as_str()))).collect();
         create.put_i32(i32::try_from(settings.len())?);
         for (name, value) in settings {
             put_string(&mut create, name);
@@ -501,23 +374,16 @@ impl Kafka {
     }
 }
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl Driver for Kafka {
-    /// A publisher has one connection, so it needs all partitions on one broker.
-    fn supports_partitions(&self) -> bool {
-        self.addresses.len() == 1
-    }
-
     async fn create(&self, stream: &str) -> anyhow::Result<()> {
-        ensure!(self.create_with(stream, 1, &[]).await?, "the topic already exists");
+        ensure!(self.create_with(stream, &[]).await?, "the topic already exists");
         Ok(())
     }
 
-    async fn create_long_lived(&self, partitions: u32) -> anyhow::Result<Option<LongLivedStream>> {
-        let name = format!("bench-{partitions}{}", self.topic_suffix());
-        let is_new =
-            self.create_with(&name, partitions, &long_lived_settings(partitions).1).await?;
-        Ok(Some(LongLivedStream { name, is_new }))
+    async fn create_long_lived(&self) -> anyhow::Result<Option<LongLivedStream>> {
+        let is_new = self.create_with(LONG_LIVED_STREAM, &long_lived_settings()).await?;
+        Ok(Some(LongLivedStream { is_new }))
     }
 
     async fn remove(&self, stream: &str) -> anyhow::Result<()> {

@@ -10,8 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 
-use super::peer::{Ack, Driver, Peer, Publisher, TIMEOUT, Values};
-use super::{Server, Side};
+use super::peer::{Ack, Driver, Publisher, TIMEOUT, Values};
 use crate::env::Clock;
 
 /// Publishes in flight per publisher at full speed.
@@ -26,18 +25,6 @@ pub(super) struct Nats {
     pub(super) addresses: Vec<String>,
     pub(super) context: jetstream::Context,
     replicas: usize,
-}
-
-pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> anyhow::Result<()> {
-    let (replicas, durability) = match server.setting.as_str() {
-        "nats-r1" => (1, "in the server's memory; synced every 2 minutes"),
-        "nats-r1-always" => (1, "synced"),
-        "nats-r3" => (3, "in a majority's memory; synced every 2 minutes"),
-        _ => (3, "synced on a majority"),
-    };
-    let driver = Nats::connect(&server.addresses, replicas).await?;
-    sides.push(Box::new(Peer::new(&server.setting, durability, &server.pids, driver)));
-    Ok(())
 }
 
 pub(super) async fn context(addresses: &[String]) -> anyhow::Result<jetstream::Context> {
@@ -79,7 +66,7 @@ impl Nats {
     }
 }
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl Driver for Nats {
     async fn create(&self, stream: &str) -> anyhow::Result<()> {
         self.context.create_stream(self.stream_config(stream)).await?;

@@ -1,18 +1,15 @@
 //! The driver interface for brokers, and the one load generator that runs on every driver.
 
 use std::collections::VecDeque;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
+use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
-use futures::{FutureExt, StreamExt};
 
-use super::{Side, Workload};
 use crate::end_to_end::read_stamped;
 use crate::env::{Clock, spawn};
 use crate::latency::Latencies;
@@ -32,20 +29,13 @@ const BATCHES_UNACKED: usize = 8;
 /// The number of segments that a long-lived topic retains. Highwater recycles the files of older
 /// segments, as it does in steady state.
 const RETAINED_SEGMENTS: u64 = 4;
-/// Segment size, which shrinks as partitions increase. Active segments are preallocated in MiB
-/// steps, so a thousand of the default size would fill the disk.
-const SEGMENT_BYTES: RangeInclusive<u64> = 1 << 20..=64 << 20;
-/// Total size of a topic's active segments on one node.
-const ACTIVE_BYTES: u64 = 256 << 20;
+const SEGMENT_BYTES: u64 = 64 << 20;
+/// A stream with a retention limit, which bounds disk use. All measurements on a server share it.
+pub(super) const LONG_LIVED_STREAM: &str = "bench";
 
-/// Returns the bytes needed to fill a partition of a long-lived topic past its retention limit, and
-/// the topic's settings.
-pub(super) fn long_lived_settings(partitions: u32) -> (u64, [(&'static str, String); 2]) {
-    let segment_bytes =
-        (ACTIVE_BYTES / u64::from(partitions)).clamp(*SEGMENT_BYTES.start(), *SEGMENT_BYTES.end());
-    let retained_bytes = RETAINED_SEGMENTS * segment_bytes;
-    let settings = [("segment.bytes", segment_bytes), ("retention.bytes", retained_bytes)];
-    (retained_bytes + segment_bytes, settings.map(|(name, value)| (name, value.to_string())))
+pub(super) fn long_lived_settings() -> [(&'static str, String); 2] {
+    [("segment.bytes", SEGMENT_BYTES), ("retention.bytes", RETAINED_SEGMENTS * SEGMENT_BYTES)]
+        .map(|(name, value)| (name, value.to_string()))
 }
 
 /// Resolves when all submitted records are acknowledged.
@@ -53,22 +43,20 @@ pub(super) type Ack = BoxFuture<'static, anyhow::Result<()>>;
 /// The values read from a stream, in chunks.
 pub(super) type Values = BoxStream<'static, anyhow::Result<Vec<Bytes>>>;
 
-/// A stream with a retention limit. To bound disk use, all workloads with its partition count share
-/// it.
+/// Whether [`LONG_LIVED_STREAM`] existed before.
 pub(super) struct LongLivedStream {
-    pub(super) name: String,
     pub(super) is_new: bool,
 }
 
 /// A client for one broker's protocol.
-#[tonic::async_trait]
+#[async_trait::async_trait]
 pub(super) trait Driver: Send + Sync {
     /// Creates an empty stream with one partition.
     async fn create(&self, stream: &str) -> anyhow::Result<()>;
     async fn remove(&self, stream: &str) -> anyhow::Result<()>;
     /// Creates the long-lived stream, unless it exists. Only drivers of brokers that are faster in
     /// steady state override this; the others get a new stream for each measurement.
-    async fn create_long_lived(&self, _partitions: u32) -> anyhow::Result<Option<LongLivedStream>> {
+    async fn create_long_lived(&self) -> anyhow::Result<Option<LongLivedStream>> {
         Ok(None)
     }
     /// Returns a publisher with its own connection.
@@ -78,10 +66,6 @@ pub(super) trait Driver: Send + Sync {
     /// Reads from the current end.
     async fn read_new(&self, stream: &str) -> anyhow::Result<Values> {
         self.read(stream).await
-    }
-    /// Returns whether publishers can use a long-lived stream with several partitions.
-    fn supports_partitions(&self) -> bool {
-        false
     }
     /// Returns the records per batch, and the unacknowledged batches, at full speed.
     fn window(&self, record_bytes: usize) -> (usize, usize) {
@@ -101,71 +85,84 @@ enum Extent {
     Records(u64),
 }
 
-/// A broker in one configuration.
-pub(super) struct Peer<D> {
-    pub(super) name: String,
-    pub(super) durability: &'static str,
-    pub(super) pids: Vec<u32>,
-    pub(super) driver: D,
-    streams: AtomicU64,
-    supports_full_speed: bool,
+/// The load on one partition.
+#[derive(Clone, Copy)]
+pub(super) struct Workload {
+    record_bytes: u32,
+    producers: u32,
+    /// Records per second; `None` means full speed.
+    rate: Option<u64>,
 }
 
-impl<D: Driver> Peer<D> {
-    pub(super) fn new(name: &str, durability: &'static str, pids: &[u32], driver: D) -> Self {
-        let streams = AtomicU64::new(0);
-        Self {
-            name: name.to_owned(),
-            durability,
-            pids: pids.to_vec(),
-            driver,
-            streams,
-            supports_full_speed: true,
-        }
+impl Workload {
+    pub(super) const SMALL_EVENTS: Self = Self { record_bytes: 100, producers: 4, rate: None };
+
+    pub(super) fn at_rate(rate: u64) -> Self {
+        Self { record_bytes: 1024, producers: 1, rate: Some(rate) }
     }
 
-    pub(super) fn only_at_fixed_rates(self) -> Self {
-        Self { supports_full_speed: false, ..self }
+    /// Publishes for `time` to the driver's long-lived stream, or else to a new one of this name.
+    pub(super) async fn run(
+        self,
+        driver: &dyn Driver,
+        stream: &str,
+        time: Duration,
+    ) -> anyhow::Result<RunResult> {
+        let long_lived = driver.create_long_lived().await.context("cannot create the stream")?;
+        let Some(LongLivedStream { is_new }) = long_lived else {
+            driver.create(stream).await.context("cannot create the stream")?;
+            let measured = self.measure(driver, Extent::Time(time), stream).await;
+            driver.remove(stream).await.context("cannot remove the stream")?;
+            return measured;
+        };
+        let measured = self.measure(driver, Extent::Time(time), LONG_LIVED_STREAM).await?;
+        if is_new && self.rate.is_some() {
+            // Fill at full speed: at the fixed rate, reaching retention would take minutes.
+            let records = (RETAINED_SEGMENTS + 1) * SEGMENT_BYTES / u64::from(self.record_bytes);
+            let full_speed = Self { rate: None, ..self };
+            full_speed.measure(driver, Extent::Records(records), LONG_LIVED_STREAM).await?;
+        }
+        Ok(measured)
     }
 
     async fn measure(
-        &self,
-        workload: &Workload,
+        self,
+        driver: &dyn Driver,
         extent: Extent,
         stream: &str,
     ) -> anyhow::Result<RunResult> {
         let clock = Clock::start();
-        let latency = workload.rate.is_some();
+        let latency = self.rate.is_some();
         let (expected_count, expected_count_rx) = tokio::sync::watch::channel(None);
         let reader = if latency {
-            let values = self.driver.read_new(stream).await?;
+            let values = driver.read_new(stream).await?;
             Some(spawn(read_stamped(values, clock, expected_count_rx)))
         } else {
             None
         };
-        let payloads = Payloads::new(SEED, workload.record_bytes as usize);
+        let payloads = Payloads::new(SEED, self.record_bytes as usize);
         let (records, duration) = match extent {
             Extent::Time(time) => (None, Some(time)),
             Extent::Records(records) => (Some(records), None),
         };
         let mut senders = Vec::new();
-        for index in 0..u64::from(workload.producers) {
-            let publisher = self.driver.publisher(stream).await?;
+        for index in 0..u64::from(self.producers) {
+            let publisher = driver.publisher(stream).await?;
             let producer_index = usize::try_from(index)?;
-            let mut payloads = payloads.for_producer(producer_index, workload.producers as usize);
+            let mut payloads = payloads.for_producer(producer_index, self.producers as usize);
             // An untimed first record sets up connections and buffers.
             publisher.submit(vec![payloads.next_stamped(0)]).await?.await?;
             let share = LoadShare {
                 index,
-                producers: u64::from(workload.producers),
-                rate: workload.rate,
+                producers: u64::from(self.producers),
+                rate: self.rate,
                 records,
                 duration,
             };
             senders.push((publisher, payloads, share));
         }
         let begin = clock.now();
-        let (batch, window) = self.driver.window(workload.record_bytes as usize);
+        let (batch, window) = driver.window(self.record_bytes as usize);
         let tasks: Vec<_> = senders
             .into_iter()
             .map(|(publisher, payloads, share)| {
@@ -185,7 +182,7 @@ impl<D: Driver> Peer<D> {
             latencies.add(&task_latencies);
         }
         all.seconds = (clock.now() - begin).as_secs_f64();
-        all.bytes = all.records * u64::from(workload.record_bytes);
+        all.bytes = all.records * u64::from(self.record_bytes);
         if let Some(reader) = reader {
             expected_count.send_replace(Some(all.records));
             let read = tokio::time::timeout(TIMEOUT, reader).await;
@@ -194,83 +191,6 @@ impl<D: Driver> Peer<D> {
             all.latency = latencies.percentiles();
         }
         Ok(all)
-    }
-
-    async fn measure_long_lived(
-        &self,
-        workload: &Workload,
-        time: Duration,
-        stream: &LongLivedStream,
-    ) -> anyhow::Result<RunResult> {
-        let measured = self.measure(workload, Extent::Time(time), &stream.name).await?;
-        if stream.is_new && workload.rate.is_some() {
-            // Fill at full speed: at the fixed rate, reaching retention would take minutes.
-            let mut full_speed = workload.clone();
-            full_speed.rate = None;
-            let records = long_lived_settings(1).0 / u64::from(workload.record_bytes);
-            self.measure(&full_speed, Extent::Records(records), &stream.name).await?;
-        }
-        Ok(measured)
-    }
-
-    async fn read_back(&self, stream: &str, written: &RunResult) -> anyhow::Result<RunResult> {
-        let clock = Clock::start();
-        let mut values = self.driver.read(stream).await?;
-        let mut measured = RunResult::default();
-        while measured.records < written.records {
-            let next = tokio::time::timeout(TIMEOUT, values.next()).await;
-            let chunk =
-                next.context("timed out waiting for records")?.context("the stream ended")??;
-            measured.records += chunk.len() as u64;
-            measured.bytes += chunk.iter().map(|value| value.len() as u64).sum::<u64>();
-        }
-        measured.seconds = clock.now().as_secs_f64();
-        Ok(measured)
-    }
-}
-
-impl<D: Driver> Side for Peer<D> {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn durability(&self) -> &'static str {
-        self.durability
-    }
-
-    fn pids(&self) -> &[u32] {
-        &self.pids
-    }
-
-    fn supports(&self, workload: &Workload) -> bool {
-        workload.client.is_none()
-            && (workload.partitions == 1 || self.driver.supports_partitions())
-            && (workload.rate.is_some() || self.supports_full_speed)
-    }
-
-    fn run<'a>(
-        &'a self,
-        workload: &'a Workload,
-        time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<RunResult>> {
-        async move {
-            if !workload.read {
-                let stream = self.driver.create_long_lived(workload.partitions).await;
-                if let Some(stream) = stream.context("cannot create the stream")? {
-                    return self.measure_long_lived(workload, time, &stream).await;
-                }
-            }
-            let number = self.streams.fetch_add(1, Ordering::Relaxed);
-            let stream = format!("bench{number}");
-            self.driver.create(&stream).await.context("cannot create the stream")?;
-            let mut measured = self.measure(workload, Extent::Time(time), &stream).await;
-            if let (true, Ok(written)) = (workload.read, &measured) {
-                measured = self.read_back(&stream, written).await;
-            }
-            self.driver.remove(&stream).await.context("cannot remove the stream")?;
-            measured
-        }
-        .boxed()
     }
 }
 

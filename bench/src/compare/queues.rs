@@ -8,6 +8,7 @@ mod highwater;
 mod http;
 mod kafka;
 mod nats;
+mod program;
 mod rabbitmq;
 mod rounds;
 mod work;
@@ -23,9 +24,9 @@ use self::rounds::{Rounds, table};
 use self::work::{EVENT_BYTES, PREFETCH, QueueDriver, Queues, WORKERS};
 use super::highwater::Highwater;
 use super::nats::Nats;
-use super::peer::Peer;
+use super::peer::Workload;
 use super::rabbitmq::QuorumQueues;
-use super::{Server, Side, parse_server, plan};
+use super::{Server, parse_server};
 use crate::durations;
 use crate::processes::Processes;
 
@@ -83,7 +84,7 @@ enum Measurement {
 
 /// A server's queues, and the client that drives them.
 enum QueueSide {
-    Rust(Peer<Queues>),
+    Rust(&'static str, Queues),
     Java(ShareGroups),
 }
 
@@ -142,12 +143,12 @@ async fn connect(server: &Server, args: &QueuesArgs) -> anyhow::Result<QueueSide
         "kafka" => return java("Kafka share group, no sync"),
         other => bail!("unknown setting '{other}'; see --server in the help"),
     };
-    Ok(QueueSide::Rust(Peer::new(name, "synced", &server.pids, Queues(driver))))
+    Ok(QueueSide::Rust(name, Queues(driver)))
 }
 
 async fn measure_rate(sides: &[QueueSide], rounds: &Rounds, events_max: u32) -> String {
     let names = sides.iter().map(|side| match side {
-        QueueSide::Rust(peer) => peer.name(),
+        QueueSide::Rust(name, _) => name,
         QueueSide::Java(groups) => groups.name,
     });
     let names: Vec<&str> = names.collect();
@@ -155,7 +156,7 @@ async fn measure_rate(sides: &[QueueSide], rounds: &Rounds, events_max: u32) -> 
         // Some servers delete in the background, so no name is used twice.
         let queue = format!("rate-{round}");
         match &sides[side] {
-            QueueSide::Rust(peer) => peer.driver.rate(&queue, rounds.turn, events_max).await,
+            QueueSide::Rust(_, queues) => queues.rate(&queue, rounds.turn, events_max).await,
             QueueSide::Java(groups) => groups.rate(&queue, rounds.turn, events_max, round == 0),
         }
     };
@@ -169,14 +170,13 @@ async fn measure_rate(sides: &[QueueSide], rounds: &Rounds, events_max: u32) -> 
 
 async fn measure_latency(sides: &[QueueSide], rounds: &Rounds) -> String {
     let peers = sides.iter().filter_map(|side| match side {
-        QueueSide::Rust(peer) => Some(peer),
+        QueueSide::Rust(name, queues) => Some((*name, queues)),
         QueueSide::Java(_) => None,
     });
-    let peers: Vec<_> = peers.collect();
-    let names: Vec<&str> = peers.iter().map(|peer| peer.name()).collect();
-    let workload = plan::latency("latency", LATENCY_EVENTS_PER_S);
-    let measure = async |side: usize, _round| {
-        let measured = peers[side].run(&workload, rounds.turn).await?;
+    let (names, peers): (Vec<_>, Vec<_>) = peers.unzip();
+    let workload = Workload::at_rate(LATENCY_EVENTS_PER_S);
+    let measure = async |side: usize, round: u32| {
+        let measured = workload.run(peers[side], &format!("latency-{round}"), rounds.turn).await?;
         let delivery = measured.end_to_end.context("nothing was delivered")?;
         Ok([delivery.p50, delivery.p99].map(|us| us as f64 / 1_000.0))
     };

@@ -1,9 +1,8 @@
-//! The RabbitMQ driver for quorum queues, over AMQP 0.9.1 with publisher confirms. Streams are in
-//! `rabbitmq_stream`.
+//! The RabbitMQ driver for quorum queues, over AMQP 0.9.1 with publisher confirms.
 
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt};
@@ -14,9 +13,7 @@ use lapin::options::{
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
 
-use super::peer::{Ack, Driver, Peer, Publisher, Values};
-use super::rabbitmq_stream::Streams;
-use super::{Server, Side};
+use super::peer::{Ack, Driver, Publisher, Values};
 
 /// Publishes in flight per publisher at full speed.
 const WINDOW: usize = 1000;
@@ -34,27 +31,12 @@ impl QuorumQueues {
     }
 }
 
-/// Adds sides for quorum queues and streams. The first address is for AMQP, the second for the
-/// stream protocol.
-pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> anyhow::Result<()> {
-    let [amqp, stream] = server.addresses.as_slice() else {
-        bail!("expected two addresses: AMQP and streams");
-    };
-    let queues = QuorumQueues::connect(amqp).await.context("AMQP")?;
-    let (name, durability) = ("rabbitmq-quorum", "synced");
-    sides.push(Box::new(Peer::new(name, durability, &server.pids, queues)));
-    let streams = Streams::new(stream).await.context("streams")?;
-    let (name, durability) = ("rabbitmq-stream", "in the server's memory; synced by the kernel");
-    sides.push(Box::new(Peer::new(name, durability, &server.pids, streams)));
-    Ok(())
-}
-
 pub(super) async fn open_connection(address: &str) -> anyhow::Result<Connection> {
     let uri = format!("amqp://{address}/%2f");
     Ok(Connection::connect(&uri, ConnectionProperties::default()).await?)
 }
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl Driver for QuorumQueues {
     async fn create(&self, stream: &str) -> anyhow::Result<()> {
         let mut arguments = FieldTable::default();

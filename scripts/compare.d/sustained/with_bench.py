@@ -22,11 +22,8 @@ class Bench:
     def small_events(self, side: str, server: Server) -> Figures:
         """Measures with a minimal Kafka client, which is not limited by its own CPU time as Java's is."""
         node = server.nodes[0]
-        setting, name = {
-            "rust": (f"highwater-1={node.grpc_address}", "highwater-1 quorum-fsync"),
-            "listener": (f"highwater-1-kafka={node.kafka_address}", "highwater-1 over Kafka's protocol"),
-        }[side]
-        measured = self.compare(f"{setting}@{node.pid}", "publish-100b-4p", name)
+        setting = {"rust": f"highwater={node.grpc_address}", "listener": f"kafka={node.kafka_address}"}[side]
+        measured = self.compare(f"{setting}@{node.pid}")
         self.delete_topics(server, partitions=1)
         return {
             "rate": measured["records_per_second"],
@@ -40,7 +37,7 @@ class Bench:
         if side == "floor":
             return latency_and_cpu(json.loads(self.bench("floor", *timing, f"--duration={self.seconds}", f"--dir={self.work}")))
         if server.setting:
-            return latency_and_cpu(self.compare(server.setting, f"latency-{load.rate}", side))
+            return latency_and_cpu(self.compare(server.setting, f"--rate={load.rate}"))
         topic = ["--topic=single", "--create", f"--partitions={load.partitions}"]
         command = ["e2e", *timing, *topic, f"--servers={server.nodes[0].grpc_address}"]
         self.bench(*command, f"--duration={RAMP_UP_SECONDS}")
@@ -48,12 +45,10 @@ class Bench:
         self.delete_topics(server, load.partitions)
         return latency_and_cpu(measured)
 
-    def compare(self, setting: str, workload: str, side: str) -> dict[str, Any]:
-        selection = [f"--server={setting}", f"--only={workload}", f"--only-side={side}"]
-        timing = ["--rounds=1", f"--seconds={self.seconds}", f"--cold-seconds={RAMP_UP_SECONDS}"]
-        self.bench("compare", *selection, *timing, f"--dir={self.work}", f"--out={self.work}")
-        slots: list[dict[str, Any]] = json.loads((self.work / "results.json").read_text())["slots"]
-        return next(slot for slot in slots if (slot["workload"], slot["side"], slot["round"]) == (workload, side, 1))
+    def compare(self, setting: str, *options: str) -> dict[str, Any]:
+        timing = [f"--seconds={self.seconds}", f"--warm-up-seconds={RAMP_UP_SECONDS}"]
+        measured: dict[str, Any] = json.loads(self.bench("compare", f"--server={setting}", *timing, *options))
+        return measured
 
     def delete_topics(self, server: Server, partitions: int) -> None:
         cli = (self.binaries / "broker-cli", f"--server={server.nodes[0].grpc_address}", "topic")

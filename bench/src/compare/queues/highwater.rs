@@ -28,7 +28,7 @@ impl Highwater {
     }
 }
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl QueueDriver for Highwater {
     async fn create_queue(&self, queue: &str) -> anyhow::Result<()> {
         self.create(queue).await?;
@@ -60,7 +60,7 @@ struct Consumer {
     received: Vec<QueueMessage>,
 }
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl Worker for Consumer {
     async fn receive(&mut self) -> anyhow::Result<Option<Vec<Bytes>>> {
         let Some(chunk) = self.chunks.next().await else { return Ok(None) };

@@ -71,7 +71,7 @@ impl HttpWorker {
     }
 }
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl Worker for HttpWorker {
     async fn receive(&mut self) -> anyhow::Result<Option<Vec<Bytes>>> {
         let route = format!("receive?max={BATCH}&wait=10s&decode=false");

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use tokio::task::block_in_place;
 
+use super::program::Process;
 use super::work::{EVENT_BYTES, PREFETCH, WORKERS};
-use crate::compare::stock::Process;
 
 /// The extra turns of the warm-up round, for the JIT compilers of client and server.
 const JIT_TURNS: u32 = 5;

@@ -13,7 +13,7 @@ const CONSUMER: &str = "workers";
 /// Highwater's default for a partition. NATS's default of 1,000 would keep the workers waiting.
 const ACK_PENDING_MAX: i64 = 10_000;
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl QueueDriver for Nats {
     async fn create_queue(&self, queue: &str) -> anyhow::Result<()> {
         let retention = stream::RetentionPolicy::WorkQueue;
@@ -54,7 +54,7 @@ struct Puller {
     received: Vec<jetstream::Message>,
 }
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl Worker for Puller {
     async fn receive(&mut self) -> anyhow::Result<Option<Vec<Bytes>>> {
         let Some(chunk) = self.chunks.next().await else { return Ok(None) };

@@ -19,7 +19,7 @@ const CONSUMER_TAG: &str = "bench";
 /// broker can deliver while the worker acknowledges.
 const ACK_MESSAGES_MAX: usize = PREFETCH as usize / 4;
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl QueueDriver for QuorumQueues {
     async fn create_queue(&self, queue: &str) -> anyhow::Result<()> {
         self.create(queue).await
@@ -57,7 +57,7 @@ struct Consumer {
     last_tag: Option<u64>,
 }
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl Worker for Consumer {
     async fn receive(&mut self) -> anyhow::Result<Option<Vec<Bytes>>> {
         let Some(chunk) = self.chunks.next().await else { return Ok(None) };

@@ -4,7 +4,6 @@ use std::cell::Cell;
 use std::fmt;
 use std::time::Duration;
 
-use crate::compare::table::Spread;
 use crate::compare::wait_until_idle;
 use crate::processes::Processes;
 
@@ -82,6 +81,35 @@ pub(super) fn table<T>(
     text
 }
 
+/// The median, minimum and maximum of some values.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Spread {
+    median: f64,
+    minimum: f64,
+    maximum: f64,
+}
+
+impl Spread {
+    fn from_values(values: impl Iterator<Item = f64>) -> Option<Self> {
+        let mut values: Vec<f64> = values.collect();
+        values.sort_by(f64::total_cmp);
+        let (minimum, maximum) = (*values.first()?, *values.last()?);
+        let half = values.len() / 2;
+        let median = match values.len() % 2 {
+            0 => f64::midpoint(values[half - 1], values[half]),
+            _ => values[half],
+        };
+        Some(Self { median, minimum, maximum })
+    }
+
+    /// Formats the median and range with `digits` decimals.
+    fn text(spread: Option<Self>, digits: usize) -> String {
+        spread.map_or_else(String::new, |Self { median, minimum, maximum }| {
+            format!("{median:.digits$} ({minimum:.digits$} to {maximum:.digits$})")
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -95,5 +123,12 @@ mod tests {
             rows,
             ["| a | 40 (10 to 90) |  |", "| b | 10 (10 to 20) | 2.00 (1.00 to 9.00) |"]
         );
+    }
+
+    #[test]
+    fn median_of_odd_count_is_the_middle_value() {
+        let spread = Spread::from_values([3.0, 1.0, 20.0].into_iter()).unwrap();
+        assert_eq!(spread, Spread { median: 3.0, minimum: 1.0, maximum: 20.0 });
+        assert_eq!(Spread::from_values(std::iter::empty()), None);
     }
 }

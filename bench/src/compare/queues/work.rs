@@ -30,7 +30,7 @@ const UNFINISHED_POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(super) type Subscription = BoxFuture<'static, anyhow::Result<Box<dyn Worker>>>;
 
 /// A client for one broker's work queues. It publishes to a queue as to a stream of that name.
-#[tonic::async_trait]
+#[async_trait::async_trait]
 pub(super) trait QueueDriver: Driver {
     async fn create_queue(&self, queue: &str) -> anyhow::Result<()>;
     async fn remove_queue(&self, queue: &str) -> anyhow::Result<()> {
@@ -42,7 +42,7 @@ pub(super) trait QueueDriver: Driver {
 }
 
 /// One consumer of a queue.
-#[tonic::async_trait]
+#[async_trait::async_trait]
 pub(super) trait Worker: Send {
     /// Waits for messages and returns their values, or `None` at the end. Safe to cancel.
     async fn receive(&mut self) -> anyhow::Result<Option<Vec<Bytes>>>;
@@ -74,7 +74,7 @@ impl Queues {
     }
 }
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl Driver for Queues {
     async fn create(&self, queue: &str) -> anyhow::Result<()> {
         self.0.create_queue(queue).await

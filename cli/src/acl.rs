@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     fn parse(yaml: &str) -> Result<Acl, String> {
-        let entry = serde_yaml_ng::from_str::<AclEntry>(yaml);
+        let entry = serde_saphyr::from_str::<AclEntry>(yaml);
         entry.map(|entry| entry.0).map_err(|error| error.to_string())
     }
 

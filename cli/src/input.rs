@@ -6,7 +6,8 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use highwater_client::{LARGE_RECORD_BYTES_MAX, bounded};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+use highwater_client::{LARGE_RECORD_BYTES_MAX, bounded, typed};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt};
 
 /// The maximum line length: the largest event as JSON, in which an escaped byte takes up to six.
@@ -17,23 +18,13 @@ const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 /// The end-of-file marker, which `copy /a` and other DOS programs write after the last line.
 const CTRL_Z: u8 = 0x1a;
 
-/// The input's encoding, detected from its byte order mark.
-#[derive(Clone, Copy, Debug)]
-enum Encoding {
-    /// UTF-8 or binary data.
-    Bytes,
-    Utf16(fn([u8; 2]) -> u16),
-}
-
 /// Reads input as it arrives, without its byte order mark and end-of-file marker, and converts
 /// UTF-16 to UTF-8.
-#[derive(Debug)]
 pub(crate) struct Chunks<R> {
     input: R,
-    /// `None` until enough bytes have been read to detect it.
-    encoding: Option<Encoding>,
-    /// Bytes not yet decoded, such as an incomplete character.
-    raw: Vec<u8>,
+    /// The first bytes, until there are enough to find a byte order mark.
+    head: Option<Vec<u8>>,
+    utf16: Option<Decoder>,
     /// The last two decoded bytes.
     tail: [u8; 2],
     /// Whether the input may be binary, so that only a Ctrl-Z on a line of its own is a marker.
@@ -45,8 +36,8 @@ impl<R: AsyncBufRead + Unpin> Chunks<R> {
     pub(crate) fn new(input: R) -> Self {
         Self {
             input,
-            encoding: None,
-            raw: Vec::new(),
+            head: Some(Vec::new()),
+            utf16: None,
             tail: [0; 2],
             may_be_binary: false,
             is_end: false,
@@ -54,26 +45,30 @@ impl<R: AsyncBufRead + Unpin> Chunks<R> {
     }
 
     pub(crate) fn is_utf16(&self) -> bool {
-        matches!(self.encoding, Some(Encoding::Utf16(_)))
+        self.utf16.is_some()
     }
 
     /// Returns more of the input, or `None` at its end. Cancel safe.
     pub(crate) async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut text = Vec::new();
         while text.is_empty() && !self.is_end {
-            let read = self.input.fill_buf().await?;
-            let length = read.len();
-            self.raw.extend_from_slice(read);
-            self.input.consume(length);
-            self.is_end = length == 0;
-            // Three bytes distinguish all byte order marks, and none contains a line feed.
-            let is_short = self.raw.len() < UTF8_BOM.len() && !self.raw.contains(&b'\n');
-            if self.encoding.is_none() && is_short && !self.is_end {
-                continue;
+            text.extend_from_slice(self.input.fill_buf().await?);
+            self.input.consume(text.len());
+            self.is_end = text.is_empty();
+            if let Some(mut head) = self.head.take() {
+                head.append(&mut text);
+                // Three bytes distinguish all byte order marks, and none contains a line feed.
+                if head.len() < UTF8_BOM.len() && !head.contains(&b'\n') && !self.is_end {
+                    self.head = Some(head);
+                    continue;
+                }
+                let (encoding, bom_bytes) = Encoding::for_bom(&head).unwrap_or((UTF_8, 0));
+                self.utf16 =
+                    (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
+                text = head.split_off(bom_bytes);
             }
-            match *self.encoding.get_or_insert_with(|| encoding(&mut self.raw)) {
-                Encoding::Bytes => text = std::mem::take(&mut self.raw),
-                Encoding::Utf16(unit) => decode(&mut self.raw, unit, self.is_end, &mut text)?,
+            if let Some(decoder) = &mut self.utf16 {
+                text = decode(decoder, &text, self.is_end)?;
             }
             self.hold_back_marker(&mut text);
         }
@@ -101,7 +96,6 @@ impl<R: AsyncBufRead + Unpin> Chunks<R> {
 }
 
 /// An asynchronous line reader.
-#[derive(Debug)]
 pub(crate) struct Lines<R> {
     chunks: Chunks<R>,
     /// Decoded bytes, consumed up to `at`.
@@ -188,60 +182,23 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
 
 /// Reads and decodes a file of at most `mib_max` MiB, or standard input if `path` is `-`.
 pub(crate) fn read_text(path: &Path, mib_max: u32) -> io::Result<String> {
-    match path.as_os_str() == "-" {
-        true => text(bounded::read(io::stdin(), mib_max)?),
-        false => text(bounded::read(File::open(path)?, mib_max)?),
-    }
-}
-
-/// Decodes a whole file.
-pub(crate) fn text(mut raw: Vec<u8>) -> io::Result<String> {
-    let mut text = Vec::new();
-    match encoding(&mut raw) {
-        Encoding::Bytes => text = raw,
-        Encoding::Utf16(unit) => decode(&mut raw, unit, true, &mut text)?,
-    }
-    String::from_utf8(text).map_err(|_| io::Error::other("is not valid text: save it as UTF-8"))
-}
-
-/// Detects the encoding and strips the byte order mark, if any.
-fn encoding(raw: &mut Vec<u8>) -> Encoding {
-    let (bom_bytes, encoding) = match raw[..] {
-        [0xff, 0xfe, ..] => (2, Encoding::Utf16(u16::from_le_bytes)),
-        [0xfe, 0xff, ..] => (2, Encoding::Utf16(u16::from_be_bytes)),
-        [0xef, 0xbb, 0xbf, ..] => (UTF8_BOM.len(), Encoding::Bytes),
-        _ => (0, Encoding::Bytes),
+    let content = match path.as_os_str() == "-" {
+        true => bounded::read(io::stdin(), mib_max)?,
+        false => bounded::read(File::open(path)?, mib_max)?,
     };
-    raw.drain(..bom_bytes);
-    encoding
+    typed::text(&content).map_err(io::Error::other)
 }
 
-/// Decodes complete UTF-16 characters from `raw` into `text`. An incomplete character stays in
-/// `raw`, or is an error if `is_end` is set.
-fn decode(
-    raw: &mut Vec<u8>,
-    unit: fn([u8; 2]) -> u16,
-    is_end: bool,
-    text: &mut Vec<u8>,
-) -> io::Result<()> {
-    let (pairs, odd) = raw.as_chunks::<2>();
-    let mut units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-    let ends_in_high_surrogate = units.last().is_some_and(|last| (0xd800..0xdc00).contains(last));
-    if ends_in_high_surrogate && !is_end {
-        units.pop();
+/// Converts the next part of a UTF-16 stream to UTF-8.
+fn decode(decoder: &mut Decoder, utf16: &[u8], is_end: bool) -> io::Result<Vec<u8>> {
+    let bytes_max = decoder.max_utf8_buffer_length_without_replacement(utf16.len());
+    let mut text = String::with_capacity(bytes_max.expect("a buffer is far smaller than memory"));
+    match decoder.decode_to_string_without_replacement(utf16, &mut text, is_end) {
+        (DecoderResult::InputEmpty, _) => Ok(text.into_bytes()),
+        _ => Err(io::Error::other(
+            "has a UTF-16 byte order mark but is not valid UTF-16: save it as UTF-8",
+        )),
     }
-    let invalid_utf16 = || {
-        io::Error::other("has a UTF-16 byte order mark but is not valid UTF-16: save it as UTF-8")
-    };
-    if is_end && !odd.is_empty() {
-        return Err(invalid_utf16());
-    }
-    for character in char::decode_utf16(units.iter().copied()) {
-        let character = character.map_err(|_| invalid_utf16())?;
-        text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
-    }
-    raw.drain(..units.len() * 2);
-    Ok(())
 }
 
 #[cfg(test)]

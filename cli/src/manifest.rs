@@ -2,7 +2,6 @@
 //! quotas and the authorization state. [`crate::plan`] compares the result with a cluster.
 
 mod files;
-mod limits;
 mod origins;
 mod schedules;
 mod shape;
@@ -16,7 +15,7 @@ use std::path::{Path, PathBuf};
 use highwater_client::{Auth, Quota, Right, bounded};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use serde_yaml_ng::Value;
+use serde_json::Value;
 
 pub(crate) use self::files::{Gap, GapKind};
 use self::origins::Origin;
@@ -243,7 +242,7 @@ impl<'de> Deserialize<'de> for Setting {
         };
         match Value::deserialize(deserializer)? {
             Value::Null => Ok(Self(None)),
-            Value::Sequence(items) => {
+            Value::Array(items) => {
                 let items: Result<Vec<String>, _> = items.iter().map(text).collect();
                 Ok(Self(Some(items?.join(","))))
             }
@@ -428,8 +427,8 @@ queues: {q: {topic: '1.10'}}
 schedules: {s: {topic: t, every: 1h, partition: 0, key: '0x10', headers: {a: 'true'}}}
 subjects: {a: {normalize: true}, b: {normalize: false}}
 ";
-        let read = serde_yaml_ng::to_value(Manifest::parse(written).unwrap()).unwrap();
-        assert_eq!(read, serde_yaml_ng::from_str::<Value>(plain).unwrap());
+        let read = serde_json::to_value(Manifest::parse(written).unwrap()).unwrap();
+        assert_eq!(read, serde_saphyr::from_str::<Value>(plain).unwrap());
     }
 
     #[test]

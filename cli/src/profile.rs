@@ -149,8 +149,6 @@ impl Profiles {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        // Windows editors may add a byte order mark.
-        let text = text.trim_start_matches('\u{feff}');
         // The parser's own report quotes the line, which may hold a misplaced password.
         toml::from_str(text).map_err(|error| {
             match error.span().and_then(|span| text.get(..span.start)) {
@@ -189,7 +187,7 @@ pub(crate) fn read_secret(path: &Path) -> Result<String, Failure> {
     let text = fs::File::open(path)
         .and_then(bounded::read_config_text)
         .map_err(|error| Failure::error(format!("{}: {error}", path.display())))?;
-    let text = text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']);
+    let text = text.trim_end_matches(['\n', '\r']);
     match text.is_empty() {
         true => Err(Failure::usage(format!("{} is empty", path.display()))),
         false => Ok(text.to_owned()),
@@ -319,7 +317,7 @@ mod tests {
     fn errors_name_their_line() {
         for (text, line) in [
             ("current = 3", 1),
-            ("\u{feff}[profiles.a]\r\nservers = 'a'\r\nsevrers = 'b'\r\n", 3),
+            ("[profiles.a]\r\nservers = 'a'\r\nsevrers = 'b'\r\n", 3),
             ("[profiles.a]\nservers = a:1\n", 2),
             ("current = 'a'\n\n[profiles.a]\n", 3),
         ] {

@@ -2,17 +2,15 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::sync::Arc;
 
 use highwater_client::{bounded, pem};
 use highwater_transport::http1;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::RootCertStore;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::failure::Failure;
 
-/// Returns a connector that trusts the CAs in a file, or else the system's. `flag` sets the file.
-pub(crate) fn connector(ca_file: Option<&Path>, flag: &str) -> Result<TlsConnector, Failure> {
+/// Returns the settings that trust the CAs in a file, or else the system's. `flag` sets the file.
+pub(crate) fn config(ca_file: Option<&Path>, flag: &str) -> Result<ClientConfig, Failure> {
     let mut roots = RootCertStore::empty();
     match ca_file {
         Some(path) => {
@@ -29,6 +27,5 @@ pub(crate) fn connector(ca_file: Option<&Path>, flag: &str) -> Result<TlsConnect
         return Err(Failure::error("this machine has no system CA certificates")
             .hint(format!("pass the server's CA with {flag}")));
     }
-    http1::tls_connector(Arc::new(roots))
-        .map_err(|error| Failure::error(format!("cannot set up TLS: {error}")))
+    Ok(http1::tls_config(roots))
 }

@@ -75,16 +75,19 @@ pub(crate) struct Decoded {
 pub(crate) enum Content<'a> {
     Text(Text<'a>),
     Json(Box<RawValue>),
-    Yaml(serde_yaml_ng::Value),
+    /// JSON text, which is written as nested YAML.
+    Yaml(#[serde(serialize_with = "crate::yaml::transcode_json")] String),
 }
 
 impl Content<'_> {
     pub(crate) fn decoded(json: &str, format: Format) -> Self {
         let nested = match format {
-            Format::Yaml => serde_json::from_str(json).map(Self::Yaml),
+            Format::Yaml => {
+                serde_json::from_str::<serde_json::Value>(json).map(|_| Self::Yaml(json.to_owned()))
+            }
             _ => RawValue::from_string(json.to_owned()).map(Self::Json),
         };
-        // The YAML library rejects some JSON, such as very deep nesting.
+        // Some JSON cannot be converted, such as very deep nesting.
         nested.unwrap_or_else(|_| Self::Text(Text::Utf8(json.to_owned().into())))
     }
 }

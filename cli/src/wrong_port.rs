@@ -8,12 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use highwater_client::{Refusal, reason};
-use highwater_transport::http1::Connection;
+use highwater_transport::http1::{Client, ClientBuilder};
 use http::{Request, header};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::ClientConfig;
 
 use crate::failure::Failure;
 use crate::profile::Profile;
@@ -21,6 +22,7 @@ use crate::tls;
 
 /// The time limit for all probes of one address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// The body with which the metrics listener responds to `/livez`.
 const ALIVE: &[u8] = b"alive\n";
 /// The start of the Content-Security-Policy of the console's responses, including its errors.
@@ -75,7 +77,7 @@ pub(crate) async fn explain(
     attempts: &[(String, Refusal)],
     profile: &Profile,
 ) -> Failure {
-    let tls = profile.uses_tls().then(|| tls::connector(profile.ca_file.as_deref(), "--ca-file"));
+    let tls = profile.uses_tls().then(|| tls::config(profile.ca_file.as_deref(), "--ca-file"));
     let tls = tls.and_then(Result::ok);
     let probes = attempts.iter().map(|(address, error)| identify(address, error, tls.as_ref()));
     let listeners = join_all(probes).await;
@@ -98,7 +100,7 @@ pub(crate) async fn explain(
     failure.with_message(causes.collect::<Vec<_>>().join("; ")).hint(HINT)
 }
 
-async fn identify(address: &str, error: &Refusal, tls: Option<&TlsConnector>) -> Option<Listener> {
+async fn identify(address: &str, error: &Refusal, tls: Option<&ClientConfig>) -> Option<Listener> {
     if address.starts_with("unix:")
         || !matches!(error.reason(), reason::CONNECTION | reason::UNIMPLEMENTED)
     {
@@ -113,7 +115,7 @@ async fn identify(address: &str, error: &Refusal, tls: Option<&TlsConnector>) ->
     }
 }
 
-async fn probe(address: &str, tls: Option<&TlsConnector>) -> Option<Listener> {
+async fn probe(address: &str, tls: Option<&ClientConfig>) -> Option<Listener> {
     // A listener can be unencrypted although the gRPC port is not.
     for tls in tls.map(Some).into_iter().chain([None]) {
         if let Some(listener) = probe_http(address, tls).await {
@@ -126,10 +128,11 @@ async fn probe(address: &str, tls: Option<&TlsConnector>) -> Option<Listener> {
     None
 }
 
-async fn probe_http(address: &str, tls: Option<&TlsConnector>) -> Option<Listener> {
-    let mut connection = Connection::over(open(address, tls).await?, None).await.ok()?;
-    let request = Request::get("/livez").header(header::HOST, address).body(Bytes::new()).ok()?;
-    let (head, body) = connection.send(request).await.ok()?.into_parts();
+async fn probe_http(address: &str, tls: Option<&ClientConfig>) -> Option<Listener> {
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let request = Request::get(format!("{scheme}://{address}/livez")).body(Bytes::new()).ok()?;
+    let client = Client::new(tls.cloned(), ClientBuilder::no_proxy);
+    let (head, body) = client.send(request, RESPONSE_BYTES_MAX).await.ok()?.into_parts();
     let has_header = |name: header::HeaderName, start: &str| {
         head.headers.get(name).is_some_and(|value| value.as_bytes().starts_with(start.as_bytes()))
     };
@@ -139,11 +142,10 @@ async fn probe_http(address: &str, tls: Option<&TlsConnector>) -> Option<Listene
     if has_header(header::CONTENT_SECURITY_POLICY, CONSOLE_POLICY) {
         return Some(Listener::Web);
     }
-    let is_alive = connection.read(body, ALIVE.len()).await.is_ok_and(|body| body == ALIVE);
-    Some(if is_alive { Listener::Metrics } else { Listener::Foreign })
+    Some(if body == ALIVE { Listener::Metrics } else { Listener::Foreign })
 }
 
-async fn probe_kafka(address: &str, tls: Option<&TlsConnector>) -> Option<Listener> {
+async fn probe_kafka(address: &str, tls: Option<&ClientConfig>) -> Option<Listener> {
     let mut stream = open(address, tls).await?;
     stream.write_all(API_VERSIONS).await.ok()?;
     stream.flush().await.ok()?;
@@ -157,9 +159,10 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-async fn open(address: &str, tls: Option<&TlsConnector>) -> Option<Box<dyn Stream>> {
+async fn open(address: &str, tls: Option<&ClientConfig>) -> Option<Box<dyn Stream>> {
     let socket = TcpStream::connect(address).await.ok()?;
     let Some(tls) = tls else { return Some(Box::new(socket)) };
     let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned();
-    Some(Box::new(tls.connect(host.try_into().ok()?, socket).await.ok()?))
+    let connector = TlsConnector::from(std::sync::Arc::new(tls.clone()));
+    Some(Box::new(connector.connect(host.try_into().ok()?, socket).await.ok()?))
 }

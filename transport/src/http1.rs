@@ -1,24 +1,23 @@
-//! An HTTP/1.1 client connection, with or without TLS.
+//! The HTTP/1.1 client of the broker and the CLI, with a limit on the size of responses.
 //!
-//! It spawns no task, and has no timeout of its own. It follows no redirect, which could send the
-//! caller and its credentials to any address.
+//! It follows no redirect, which could send the caller and its credentials to any address.
 
+use std::convert::Infallible;
+use std::error::Error as StdError;
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, Fuse, FutureExt};
-use http::{Request, Response};
-use http_body_util::{BodyExt, Full};
-use hyper::body::{Body, Incoming};
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use http::{Request, Response, header};
+use http_body::Frame;
+use http_body_util::StreamBody;
+pub use reqwest::ClientBuilder;
+use reqwest::{Body, Url};
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
+
+/// The size of the parts in which a request's body is handed to the connection.
+const PART_BYTES: usize = 64 << 10;
 
 /// Why a request has no response.
 #[derive(Debug, thiserror::Error)]
@@ -29,15 +28,31 @@ pub enum Error {
     /// The response's body has more than this number of bytes.
     #[error("the response exceeds {0} bytes")]
     TooLarge(usize),
+    /// The request cannot be sent as it is.
+    #[error("{0}")]
+    Invalid(String),
     /// The connection failed. Another attempt may succeed.
     #[error("{0}")]
     Connection(String),
 }
 
-impl Error {
-    /// Returns the error of a failed connection.
-    pub fn connection(cause: impl ToString) -> Self {
-        Self::Connection(cause.to_string())
+impl From<reqwest::Error> for Error {
+    /// Keeps only the root cause. The other messages add nothing but the URL, which may be secret.
+    fn from(error: reqwest::Error) -> Self {
+        let error = error.without_url();
+        let mut cause: &dyn StdError = &error;
+        // An I/O error's `source` skips the error that it wraps.
+        while let Some(inner) = match cause.downcast_ref::<io::Error>() {
+            Some(error) => error.get_ref().map(|it| it as &dyn StdError),
+            None => cause.source(),
+        } {
+            cause = inner;
+        }
+        match cause.to_string() {
+            why if cause.is::<rustls::Error>() => Self::Tls(why),
+            why if error.is_builder() => Self::Invalid(why),
+            why => Self::Connection(why),
+        }
     }
 }
 
@@ -48,116 +63,121 @@ pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// Returns a connector that trusts these CAs.
-pub fn tls_connector(roots: Arc<RootCertStore>) -> Result<TlsConnector, rustls::Error> {
-    let config = ClientConfig::builder_with_provider(crypto_provider())
-        .with_safe_default_protocol_versions()?;
-    Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()).into())
+/// Returns the TLS settings of a client that trusts these CAs.
+pub fn tls_config(roots: impl Into<Arc<RootCertStore>>) -> ClientConfig {
+    ClientConfig::builder_with_provider(crypto_provider())
+        .with_safe_default_protocol_versions()
+        .expect("the provider supports the default versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth()
 }
 
-/// A socket, encrypted or not.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+/// A pool of connections.
+#[derive(Clone, Debug)]
+pub struct Client(reqwest::Client);
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-/// A connection that carries one request at a time.
-pub struct Connection {
-    sender: SendRequest<Full<Bytes>>,
-    /// Moves the connection's data. It is polled only during a request.
-    driver: Fuse<BoxFuture<'static, ()>>,
-}
-
-impl Connection {
-    /// Starts HTTP on a socket. `tls` includes the host that the certificate must be valid for.
-    pub async fn open(
-        socket: TcpStream,
-        tls: Option<(&TlsConnector, &str)>,
-    ) -> Result<Self, Error> {
-        socket.set_nodelay(true).map_err(Error::connection)?;
-        Self::over(socket, tls).await
+impl Client {
+    /// Creates a client that uses the environment's proxy, unless `configure` turns that off.
+    /// Without `tls`, it trusts no server's certificate.
+    pub fn new(
+        tls: Option<ClientConfig>,
+        configure: impl FnOnce(ClientBuilder) -> ClientBuilder,
+    ) -> Self {
+        let builder = reqwest::Client::builder()
+            .tls_backend_preconfigured(tls.unwrap_or_else(|| tls_config(RootCertStore::empty())))
+            .redirect(reqwest::redirect::Policy::none())
+            // Web application firewalls reject requests without one.
+            .user_agent(concat!("highwater/", env!("CARGO_PKG_VERSION")));
+        Self(configure(builder).build().expect("reqwest has our version of rustls"))
     }
 
-    /// Starts HTTP on any byte stream, as [`Self::open`] does on a socket.
-    pub async fn over(
-        socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-        tls: Option<(&TlsConnector, &str)>,
-    ) -> Result<Self, Error> {
-        let stream: Box<dyn Stream> = match tls {
-            None => Box::new(socket),
-            Some((connector, host)) => {
-                let name = ServerName::try_from(host.to_owned());
-                let name = name.map_err(|error| Error::Tls(error.to_string()))?;
-                let stream = connector.connect(name, socket).await;
-                Box::new(stream.map_err(|error| match error.kind() {
-                    io::ErrorKind::InvalidData => Error::Tls(error.to_string()),
-                    _ => Error::connection(error),
-                })?)
-            }
-        };
-        let (sender, driver) = handshake(TokioIo::new(stream)).await.map_err(Error::connection)?;
-        // The driver's error also fails the request, which reports it.
-        Ok(Self { sender, driver: driver.map(drop).boxed().fuse() })
+    /// Sends a request for an absolute URL, and reads a response of at most `bytes_max`.
+    pub async fn send(
+        &self,
+        request: Request<Bytes>,
+        bytes_max: usize,
+    ) -> Result<Response<Bytes>, Error> {
+        self.send_with_progress(request, bytes_max, || {}).await
     }
 
-    /// Sends a request, and returns once the response's headers have arrived.
-    pub async fn send(&mut self, request: Request<Bytes>) -> Result<Response<Incoming>, Error> {
-        let response = async {
-            self.sender.ready().await?;
-            self.sender.send_request(request.map(Full::new)).await
-        };
-        drive(&mut self.driver, response).await.map_err(Error::connection)
-    }
+    /// Like [`Self::send`], and calls `on_progress` for each part of either body.
+    pub async fn send_with_progress(
+        &self,
+        request: Request<Bytes>,
+        bytes_max: usize,
+        on_progress: impl Fn() + Clone + Send + Sync + 'static,
+    ) -> Result<Response<Bytes>, Error> {
+        let (mut head, body) = request.into_parts();
+        let url = Url::parse(&head.uri.to_string()).map_err(|it| Error::Invalid(it.to_string()))?;
+        // A URL's parser resolves segments such as `..`, even if they are percent-encoded.
+        let segments = |path: &str| path.split('/').filter(|it| !it.is_empty()).count();
+        if segments(url.path()) != segments(head.uri.path()) {
+            return Err(Error::Invalid("the path contains '.' or '..'".to_owned()));
+        }
+        let mut request = self.0.request(head.method, url);
+        if !body.is_empty() {
+            head.headers.insert(header::CONTENT_LENGTH, body.len().into());
+            let on_progress = on_progress.clone();
+            let parts = (0..body.len()).step_by(PART_BYTES).map(move |start| {
+                on_progress();
+                Ok::<_, Infallible>(Frame::data(
+                    body.slice(start..body.len().min(start + PART_BYTES)),
+                ))
+            });
+            request = request.body(Body::wrap(StreamBody::new(futures::stream::iter(parts))));
+        }
+        let mut response = request.headers(head.headers).send().await?;
 
-    /// Reads the body of the last response.
-    pub async fn read(&mut self, mut body: Incoming, bytes_max: usize) -> Result<Bytes, Error> {
-        let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+        let announced =
+            usize::try_from(response.content_length().unwrap_or(0)).unwrap_or(usize::MAX);
         if announced > bytes_max {
             return Err(Error::TooLarge(bytes_max));
         }
-        // Collecting the frames first would need twice the memory.
+        // Collecting the parts first would need twice the memory.
         let mut bytes = Vec::with_capacity(announced);
-        while let Some(frame) = drive(&mut self.driver, body.frame()).await {
-            let Ok(data) = frame.map_err(Error::connection)?.into_data() else { continue };
-            if data.len() > bytes_max - bytes.len() {
+        while let Some(part) = response.chunk().await? {
+            on_progress();
+            if part.len() > bytes_max - bytes.len() {
                 return Err(Error::TooLarge(bytes_max));
             }
-            bytes.extend_from_slice(&data);
+            bytes.extend_from_slice(&part);
         }
-        Ok(bytes.into())
+        Ok(Response::from(response).map(|_| bytes.into()))
     }
-
-    /// Whether the connection can carry no further request.
-    pub fn is_closed(&self) -> bool {
-        self.sender.is_closed()
-    }
-}
-
-/// Polls `driver` until `work` is done, which can be after the connection has closed.
-async fn drive<T>(driver: &mut Fuse<BoxFuture<'static, ()>>, work: impl Future<Output = T>) -> T {
-    let mut work = std::pin::pin!(work);
-    std::future::poll_fn(|context| {
-        _ = driver.poll_unpin(context);
-        work.as_mut().poll(context)
-    })
-    .await
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::TcpListener;
 
     use super::*;
 
+    async fn get(url: String, bytes_max: usize) -> Result<Bytes, Error> {
+        let request = Request::get(url).body(Bytes::new()).unwrap();
+        Ok(Client::new(None, ClientBuilder::no_proxy).send(request, bytes_max).await?.into_body())
+    }
+
     /// Reads a response that has `rest` after its status line.
     async fn read(rest: &str, bytes_max: usize) -> Result<Bytes, Error> {
-        let (socket, mut server) = tokio::io::duplex(1 << 10);
-        let mut connection = Connection::over(socket, None).await?;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
         let respond = async move {
-            server.read_u8().await.unwrap();
-            server.write_all(format!("HTTP/1.1 200 OK\r\n{rest}").as_bytes()).await.unwrap();
+            let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+            while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+            let response = format!("HTTP/1.1 200 OK\r\n{rest}");
+            lines.get_mut().write_all(response.as_bytes()).await.unwrap();
         };
-        let (response, ()) = tokio::join!(connection.send(Request::default()), respond);
-        connection.read(response?.into_body(), bytes_max).await
+        tokio::join!(get(url, bytes_max), respond).0
+    }
+
+    #[tokio::test]
+    async fn path_is_never_changed() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        for path in ["a/../b", "a/%2E%2E/b", "a/./b", "a/.", "a/b/.."] {
+            let url = format!("http://{}/{path}", listener.local_addr().unwrap());
+            assert!(matches!(get(url, 0).await, Err(Error::Invalid(_))), "{path}");
+        }
     }
 
     #[tokio::test]

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::env::{Clock, random_seed};
 use crate::log_throttle::LogThrottle;
-use crate::net::{Fetcher, TlsFileError, wait_until_set};
+use crate::net::{Fetcher, Route, TlsFileError, wait_until_set};
 use export::Exporter;
 
 /// The W3C Trace Context header, which identifies the trace that a call belongs to.
@@ -110,7 +110,7 @@ impl Traces {
             return Ok(Self { clock, output: None, receiver: Mutex::default(), drop_warnings });
         };
         let fetcher = match address.starts_with("https://") {
-            true => Fetcher::new("traces.otlp", None)?,
+            true => Fetcher::new("traces.otlp", None, Route::Direct)?,
             false => Fetcher::plain(),
         };
         let (output, receiver) = mpsc::channel(QUEUED_SPANS_MAX);

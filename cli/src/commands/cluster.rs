@@ -4,10 +4,9 @@ use bytes::Bytes;
 use highwater_client::Admin;
 use highwater_client::balance::NodeCondition;
 use highwater_client::dry_run::DryRun;
-use highwater_transport::http1::{Connection, Error};
-use http::{Request, StatusCode, header};
+use highwater_transport::http1::{Client, ClientBuilder, Error};
+use http::{Request, StatusCode};
 use serde_json::json;
-use tokio::net::TcpStream;
 
 use super::Session;
 use super::drain::format_end;
@@ -131,11 +130,10 @@ pub(crate) async fn ready(session: &Session, address: &str) -> Result<(), Failur
 }
 
 async fn get_ready(address: &str) -> Result<(StatusCode, String), Error> {
-    let socket = TcpStream::connect(address).await.map_err(Error::connection)?;
-    let mut connection = Connection::open(socket, None).await?;
-    let request = Request::get("/readyz?verbose").header(header::HOST, address).body(Bytes::new());
-    let (head, body) = connection.send(request.map_err(Error::connection)?).await?.into_parts();
-    let body = connection.read(body, READY_RESPONSE_BYTES_MAX).await?;
+    let request = Request::get(format!("http://{address}/readyz?verbose")).body(Bytes::new());
+    let request = request.map_err(|error| Error::Invalid(error.to_string()))?;
+    let client = Client::new(None, ClientBuilder::no_proxy);
+    let (head, body) = client.send(request, READY_RESPONSE_BYTES_MAX).await?.into_parts();
     Ok((head.status, String::from_utf8_lossy(&body).into_owned()))
 }
 

@@ -231,7 +231,7 @@ fn write_with_view<'a, V: Serialize>(
             writeln!(out, "{}", escape::line(&json))
         }
         Style::Yaml => {
-            let yaml = crate::yaml::to_string(&view(Format::Yaml)).map_err(io::Error::other)?;
+            let yaml = crate::yaml::to_string(&view(Format::Yaml))?;
             write!(out, "---\n{yaml}")
         }
         Style::Table(table) => table.add(&decoded.as_text(event), out),

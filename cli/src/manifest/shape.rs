@@ -10,11 +10,11 @@ use highwater_client::schema::{Compatibility, Mode, SchemaType};
 use highwater_client::typed::{excerpt, suggestion};
 use highwater_client::{AclOperation, AclResourceType, Right};
 use serde::de::DeserializeOwned;
-use serde_yaml_ng::{Mapping, Value};
+use serde_json::Value;
 
 use self::Shape::{
-    Any, Boolean, Checked, Data, Fields, Headers, Integer, List, Map, Named, OneOf, OneOrMore,
-    Parsed, Qualified, Required, Scalar, Settings, Text,
+    Any, Boolean, Checked, Data, Fields, Headers, Integer, Json, List, Map, Named, OneOf,
+    OneOrMore, Parsed, Qualified, Required, Scalar, Settings, Text,
 };
 use super::yaml::{Kind, Mistake, Node};
 use super::{Manifest, ScheduleEntry};
@@ -58,6 +58,8 @@ enum Shape {
     Data,
     /// A scalar of any type.
     Scalar,
+    /// Text, or a collection that becomes JSON text.
+    Json,
     Any,
 }
 
@@ -90,7 +92,7 @@ const VERSION: Shape = Fields(&[
     ("type", Parsed(parses::<SchemaType>)),
     ("compatibility", COMPATIBILITY),
     ("file", Text),
-    ("schema", Any),
+    ("schema", Json),
     ("references", List(&REFERENCE)),
     ("metadata", Map),
 ]);
@@ -146,7 +148,7 @@ fn parses<T: FromStr<Err: ToString>>(text: &str) -> Result<(), String> {
 }
 
 fn deserialize<T: DeserializeOwned>(value: Value) -> Result<T, String> {
-    serde_yaml_ng::from_value(value).map_err(|error| error.to_string())
+    serde_json::from_value(value).map_err(|error| error.to_string())
 }
 
 fn check_not_null(value: Value) -> Result<(), String> {
@@ -198,7 +200,7 @@ fn convert(node: &Node, line: usize, shape: Shape) -> Result<Value, Mistake> {
     match (&node.kind, shape) {
         (_, Required(inner)) => {
             let value = convert(node, line, *inner)?;
-            if value.is_null() || value == "" || value.as_sequence().is_some_and(Vec::is_empty) {
+            if value.is_null() || value == "" || value.as_array().is_some_and(Vec::is_empty) {
                 return Err(Mistake::new(line, "must not be empty"));
             }
             Ok(value)
@@ -221,7 +223,10 @@ fn convert(node: &Node, line: usize, shape: Shape) -> Result<Value, Mistake> {
             Ok(whole_number(text).map_or_else(|| value.clone(), Value::from))
         }
         (Kind::Scalar { value, .. }, Scalar | Any) => Ok(value.clone()),
-        (Kind::Scalar { text, .. }, Text | Data) => Ok(text.as_str().into()),
+        (Kind::Scalar { text, .. }, Text | Data | Json) => Ok(text.as_str().into()),
+        (_, Json) => {
+            serde_json::to_string(node).map(Value::from).map_err(|it| mistake(it.to_string()))
+        }
         (Kind::Scalar { text, .. }, Parsed(check)) => {
             check(text).map(|()| text.as_str().into()).map_err(mistake)
         }
@@ -295,7 +300,7 @@ fn convert_items(items: &[Node], shape: Shape) -> Result<Value, Mistake> {
 }
 
 fn convert_entries(node: &Node, line: usize, shape: Shape) -> Result<Value, Mistake> {
-    let mut converted = Mapping::new();
+    let mut converted = serde_json::Map::new();
     for (key, value) in node.entries() {
         let name = key.text();
         if matches!(shape, Fields(fields) if is_top_level(fields))
@@ -314,7 +319,7 @@ fn convert_entries(node: &Node, line: usize, shape: Shape) -> Result<Value, Mist
             return Err(Mistake::new(line, format!("'{name}' is missing")));
         }
     }
-    Ok(Value::Mapping(converted))
+    Ok(Value::Object(converted))
 }
 
 /// Checks a key of a map with this `shape`, and returns the shape of its value.
@@ -432,7 +437,7 @@ mod tests {
             _ => &[],
         };
         // The error for an unknown field lists a struct's fields, each in backquotes.
-        let error = serde_yaml_ng::from_str::<Manifest>(&nest("{probe: }")).err();
+        let error = serde_saphyr::from_str::<Manifest>(&nest("{probe: }")).err();
         let error = error.map(|error| error.to_string()).unwrap_or_default();
         let listed = error.split_once("unknown field `probe`").map_or("", |(_, rest)| rest);
         let deserialized: BTreeSet<&str> = listed.split('`').skip(1).step_by(2).collect();
@@ -502,7 +507,7 @@ mod tests {
             ),
             ("auth: on\n---\nauth: open", "line 3: 'auth' is already declared"),
             ("topics:\n  a: {}\n  a: {}", "line 3: topics: duplicate key 'a', also in line 2"),
-            ("topics:\n  a\u{1}:", "line 2: invalid YAML: remove the invisible character U+0001"),
+            ("topics:\n  a\u{1}:", "invalid YAML: remove this character"),
             ("topics:\n  a:\u{a0}1\n  b: 2", "no-break space in line 2"),
             ("topics:\n\ta:", "indent with spaces"),
             ("prune: {topics: [*]}", "quote a value that starts with '*'"),
@@ -547,17 +552,16 @@ prune: {mirrors: [], topics: ['*'], queues: [], schedules: [], share-groups: [],
 
     /// Returns copies of `value` in which one part is replaced.
     fn with_one_replaced(value: &Value, replacement: &Value) -> Vec<Value> {
-        let keys: Vec<Value> = match value {
-            Value::Mapping(entries) => entries.keys().cloned().collect(),
-            Value::Sequence(items) => (0..items.len()).map(Value::from).collect(),
+        let keys: Vec<String> = match value {
+            Value::Object(entries) => entries.keys().cloned().collect(),
+            Value::Array(items) => (0..items.len()).map(|at| at.to_string()).collect(),
             _ => Vec::new(),
         };
         let mut copies = vec![replacement.clone()];
-        for (at, key) in keys.iter().enumerate() {
-            let index: &dyn serde_yaml_ng::Index = if value.is_sequence() { &at } else { key };
-            for part in with_one_replaced(&value[index], replacement) {
+        for pointer in keys.iter().map(|key| format!("/{key}")) {
+            for part in with_one_replaced(value.pointer(&pointer).unwrap(), replacement) {
                 let mut copy = value.clone();
-                copy[index] = part;
+                *copy.pointer_mut(&pointer).unwrap() = part;
                 copies.push(copy);
             }
         }
@@ -566,14 +570,19 @@ prune: {mirrors: [], topics: ['*'], queues: [], schedules: [], share-groups: [],
 
     #[test]
     fn no_value_in_any_place_causes_an_error_of_the_deserializer() {
-        let parse = |text| serde_yaml_ng::from_str::<Value>(text).unwrap();
+        let parse = |text: &str| {
+            serde_json::to_value(
+                &super::super::yaml::load(&format!("- {text}").replace('\n', "\n  ")).unwrap()[0]
+                    .items()[0],
+            )
+            .unwrap()
+        };
         // One section at a time keeps the documents small.
-        let Value::Mapping(sections) = parse(EVERY_FIELD) else { panic!("not a map") };
-        let sections: Vec<Value> =
-            sections.into_iter().map(|it| Value::Mapping(Mapping::from_iter([it]))).collect();
+        let Value::Object(sections) = parse(EVERY_FIELD) else { panic!("not a map") };
+        let sections: Vec<Value> = sections.into_iter().map(|it| Value::from_iter([it])).collect();
         for wrong in ["~", "''", "x", "-1", "1.5", "9999999999", "true", "[~]", "{}", "{a: b}"] {
             for document in sections.iter().flat_map(|it| with_one_replaced(it, &parse(wrong))) {
-                let text = serde_yaml_ng::to_string(&document).unwrap();
+                let text = document.to_string();
                 let error = Manifest::parse(&text).err().unwrap_or_default();
                 let phrases = ["invalid type", "invalid value", "variant", "field `"];
                 assert!(!phrases.iter().any(|it| error.contains(it)), "{error}\n{text}");

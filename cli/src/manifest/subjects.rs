@@ -7,7 +7,6 @@ use std::str::FromStr;
 use highwater_client::schema::{Compatibility, Definition, Guid, Mode, SchemaType, Settings};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use serde_yaml_ng::Value;
 
 use crate::failure::Failure;
 use crate::schema::file;
@@ -45,8 +44,8 @@ pub(crate) struct VersionEntry {
     pub(crate) compatibility: Option<Named<Compatibility>>,
     #[serde(skip_serializing)]
     pub(crate) file: Option<PathBuf>,
-    /// The schema's text, or its JSON written as YAML.
-    pub(crate) schema: Option<Value>,
+    /// The schema's text. In a file, JSON may be written as YAML.
+    pub(crate) schema: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) references: Vec<ReferenceEntry>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -133,14 +132,8 @@ impl VersionEntry {
         let schema_type = self.schema_type.map(|it| it.0);
         let definition = match (&self.file, &self.schema) {
             (Some(path), None) => file::read(path, schema_type, "'type'")?,
-            (None, Some(schema)) => {
-                let text = match schema {
-                    Value::String(text) => text.clone(),
-                    other => serde_json::to_string(other).map_err(|error| {
-                        Failure::usage(format!("'schema' is not JSON: {error}"))
-                    })?,
-                };
-                let schema_type = schema_type.map_or_else(|| file::infer(&text), Ok);
+            (None, Some(text)) => {
+                let schema_type = schema_type.map_or_else(|| file::infer(text), Ok);
                 let hint = "set 'type' to avro, protobuf or json";
                 Definition::new(schema_type.map_err(|why| Failure::usage(why).hint(hint))?, text)
             }

@@ -1,28 +1,29 @@
 //! Loads YAML documents as trees that know their lines, with aliases and `<<` merges resolved.
-//!
-//! The YAML library returns either a scalar's type or its spelling, so a text is visited twice:
-//! [`Build`] creates the tree, and [`Spell`] adds each scalar as it was written. Those spellings are
-//! slices of the text, which gives their lines.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use highwater_client::typed::excerpt;
-use serde::de::{self, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, Visitor};
-use serde_yaml_ng::Value;
+use serde::{Serialize, Serializer};
+use serde_json::Value;
+use serde_saphyr::granit_parser::{self, ErrorKind, Event, Parser, ScalarStyle, ScanError, Tag};
 
-use super::limits::{self, Budget};
-
+/// The maximum nesting depth of lists and maps. A manifest needs five levels.
+const DEPTH_MAX: usize = 64;
+/// The maximum number of keys and values, with aliases expanded.
+const VALUES_MAX: usize = 1_000_000;
+/// The maximum total size of strings, with aliases expanded.
+const TEXT_BYTES_MAX: usize = 32 << 20;
 const MERGE_KEY: &str = "<<";
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Node {
     /// Where the node starts, from 1. For an alias, where its anchor's value starts.
     pub(super) line: usize,
     pub(super) kind: Kind,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Kind {
     /// `value` is what YAML makes of `text`: the number 1.1 for `1.10`.
     Scalar {
@@ -54,6 +55,19 @@ impl Node {
 
     pub(super) fn get(&self, name: &str) -> Option<&Self> {
         self.entries().iter().find(|(key, _)| key.text() == name).map(|(_, value)| value)
+    }
+}
+
+/// Keeps the order of a map's keys.
+impl Serialize for Node {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match &self.kind {
+            Kind::Scalar { value, .. } => value.serialize(serializer),
+            Kind::List(items) => serializer.collect_seq(items),
+            Kind::Map(entries) => {
+                serializer.collect_map(entries.iter().map(|(key, it)| (key.text(), it)))
+            }
+        }
     }
 }
 
@@ -93,36 +107,162 @@ impl fmt::Display for Mistake {
 
 /// Returns the documents of a file, except the empty ones.
 pub(super) fn load(text: &str) -> Result<Vec<Node>, Mistake> {
-    limits::check(text)?;
-    check_characters(text)?;
-    let documents = || serde_yaml_ng::Deserializer::from_str(text);
-    let (mut state, mut lines, mut roots) = (BuildState::default(), Lines::new(text), Vec::new());
-    for (first, second) in documents().zip(documents()) {
-        let built = Build { state: &mut state, depth: 0 }.deserialize(first);
-        let mut root = built.map_err(|error| state.explain(text, &error))?;
-        if !root.is_null() {
-            let spelled = Spell { node: &mut root, lines: &mut lines }.deserialize(second);
-            spelled.map_err(|error| state.explain(text, &error))?;
-            merge(&mut root)?;
-            roots.push(root);
-        }
+    let options = granit_parser::options! { block_scalar_eof_without_line_feed: true };
+    let mut loader = Loader::default();
+    for event in Parser::new_from_str_with_options(text, options) {
+        let (event, span) = event.map_err(|error| loader.locate(explain(text, &error)))?;
+        loader.add(event, span.start.line()).map_err(|it| loader.locate(it))?;
     }
-    check_anchors(text)?;
-    Ok(roots)
+    loader.roots.retain(|root| !root.is_null());
+    loader.roots.iter_mut().try_for_each(merge)?;
+    Ok(loader.roots)
 }
 
-/// Rejects control characters, for which the YAML library reports no line, and the byte order mark
-/// of a concatenated file.
-fn check_characters(text: &str) -> Result<(), Mistake> {
-    for (line, number) in text.lines().zip(1_usize..) {
-        let control = line.chars().find(|c| c.is_control() && !"\t\r\u{85}".contains(*c));
-        let mark = line.chars().next().filter(|c| *c == '\u{feff}' && number > 1);
-        if let Some(code) = control.or(mark).map(u32::from) {
-            let message = format!("invalid YAML: remove the invisible character U+{code:04X}");
-            return Err(Mistake::new(number, message));
+/// Builds the documents from the parser's events.
+#[derive(Default)]
+struct Loader {
+    roots: Vec<Node>,
+    /// The collections that have begun, outermost first.
+    open: Vec<Collection>,
+    anchors: BTreeMap<usize, Node>,
+    values: usize,
+    text_bytes: usize,
+}
+
+struct Collection {
+    line: usize,
+    anchor_id: usize,
+    is_map: bool,
+    /// In a map, keys and values alternate.
+    nodes: Vec<Node>,
+}
+
+impl Loader {
+    fn add(&mut self, event: Event<'_>, line: usize) -> Result<(), Mistake> {
+        if let Some(tag) = event.tag().filter(|tag| tag.is_custom()) {
+            let tag = excerpt(&tag.original());
+            let why = format!("the tag {tag} is not supported; quote a value that starts with '!'");
+            return Err(Mistake::new(line, why));
         }
+        let (node, anchor_id) = match event {
+            Event::SequenceStart { anchor_id, .. } | Event::MappingStart { anchor_id, .. } => {
+                self.charge(line, self.open.len(), 0)?;
+                let is_map = matches!(event, Event::MappingStart { .. });
+                self.open.push(Collection { line, anchor_id, is_map, nodes: Vec::new() });
+                return Ok(());
+            }
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
+                let ended = self.open.pop().expect("the parser ends only what it has begun");
+                let mut nodes = ended.nodes.into_iter();
+                let kind = match ended.is_map {
+                    true => {
+                        Kind::Map(std::iter::from_fn(|| nodes.next().zip(nodes.next())).collect())
+                    }
+                    false => Kind::List(nodes.collect()),
+                };
+                (Node { line: ended.line, kind }, ended.anchor_id)
+            }
+            Event::Scalar { value: text, style, anchor_id, tag, .. } => {
+                self.charge(line, self.open.len(), text.len())?;
+                let value = resolve(&text, style, tag.as_deref());
+                (Node { line, kind: Kind::Scalar { value, text: text.into_owned() } }, anchor_id)
+            }
+            Event::Alias { anchor_id, .. } => {
+                // An anchor is missing only inside its own value, which has no end when it is expanded.
+                let node = self.anchors.get(&anchor_id).ok_or_else(|| too_deep(line))?.clone();
+                self.charge_copy(&node, line, self.open.len())?;
+                (node, 0)
+            }
+            _ => return Ok(()),
+        };
+        if anchor_id != 0 {
+            self.charge_copy(&node, line, self.open.len())?;
+            self.anchors.insert(anchor_id, node.clone());
+        }
+        self.open.last_mut().map_or(&mut self.roots, |parent| &mut parent.nodes).push(node);
+        Ok(())
     }
-    Ok(())
+
+    fn charge_copy(&mut self, node: &Node, line: usize, depth: usize) -> Result<(), Mistake> {
+        self.charge(line, depth, node.text().len())?;
+        let entries = node.entries().iter().flat_map(|(key, value)| [key, value]);
+        entries.chain(node.items()).try_for_each(|it| self.charge_copy(it, line, depth + 1))
+    }
+
+    /// Counts one value against the limits.
+    fn charge(&mut self, line: usize, depth: usize, text_bytes: usize) -> Result<(), Mistake> {
+        self.values += 1;
+        self.text_bytes += text_bytes;
+        let limit = if depth > DEPTH_MAX {
+            return Err(too_deep(line));
+        } else if self.values > VALUES_MAX {
+            format!("{VALUES_MAX} values")
+        } else if self.text_bytes > TEXT_BYTES_MAX {
+            format!("{} MiB of text", TEXT_BYTES_MAX >> 20)
+        } else {
+            return Ok(());
+        };
+        Err(Mistake::new(
+            line,
+            format!("exceeds the size limit of {limit}, counting aliases as expanded"),
+        ))
+    }
+
+    /// Adds the keys whose values are being read.
+    fn locate(&self, mistake: Mistake) -> Mistake {
+        let maps = self.open.iter().rev().filter(|it| it.is_map && it.nodes.len() % 2 == 1);
+        maps.filter_map(|it| it.nodes.last()).fold(mistake, |it, key| it.under_key(key.text()))
+    }
+}
+
+fn too_deep(line: usize) -> Mistake {
+    Mistake::new(line, format!("exceeds the nesting depth limit of {DEPTH_MAX} levels"))
+}
+
+/// Returns the value of a scalar, which the parser leaves to the application.
+fn resolve(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Value {
+    let is_string = tag.map_or(!matches!(style, ScalarStyle::Plain { .. }), |it| {
+        it.is_yaml_core_schema_tag("str")
+    });
+    match text {
+        _ if is_string => text.into(),
+        "" | "~" | "null" | "Null" | "NULL" => Value::Null,
+        "true" | "True" | "TRUE" => true.into(),
+        "false" | "False" | "FALSE" => false.into(),
+        _ => text.parse().map_or_else(|_| text.into(), Value::Number),
+    }
+}
+
+fn explain(text: &str, error: &ScanError) -> Mistake {
+    let line = error.marker().line();
+    let advice = match error.kind() {
+        ErrorKind::RecursionLimitExceeded => return too_deep(line),
+        ErrorKind::UnknownAnchor => {
+            "an alias ('*name') needs an earlier anchor ('&name') in its own document"
+        }
+        ErrorKind::MissingAnchorOrAliasName => "quote a value that starts with '*' or '&'",
+        ErrorKind::FlowMappingValueAdjacentCollection => "write a space after the colon",
+        ErrorKind::MappingValueNotAllowed => {
+            "check the indentation, and quote a value that contains ': '"
+        }
+        ErrorKind::TabNotAllowed
+        | ErrorKind::TabInBlockIndentation
+        | ErrorKind::TabInIndentation => "indent with spaces, not tabs",
+        ErrorKind::UnexpectedCharacter { .. } => "remove this character, or quote its value",
+        _ => "check the indentation, brackets and quotes",
+    };
+    // These make a line part of a string, so the error appears in a later one.
+    let cause = text.lines().zip(1..=line).find_map(|(content, number)| {
+        if content.contains(":\u{a0}") || content.starts_with('\u{a0}') {
+            Some(format!("replace the no-break space in line {number} with a space"))
+        } else {
+            content
+                .starts_with("//")
+                .then(|| format!("start the comment in line {number} with '#'"))
+        }
+    });
+    let (advice, column) = (cause.as_deref().unwrap_or(advice), error.marker().col() + 1);
+    Mistake::new(line, format!("invalid YAML: {advice} ({}, in column {column})", error.info()))
 }
 
 /// Checks the keys of every map, and replaces `<<` as <https://yaml.org/type/merge.html> defines:
@@ -171,252 +311,6 @@ fn merge(node: &mut Node) -> Result<(), Mistake> {
     Ok(())
 }
 
-/// Rejects a redefined anchor that another anchor follows. The YAML library gives those two the
-/// same ID, so that an alias of the first would get the value of the second.
-fn check_anchors(text: &str) -> Result<(), Mistake> {
-    let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    let (mut defined, mut redefined, mut suspects) = (BTreeMap::new(), None, BTreeMap::new());
-    let mut start = 0;
-    for (line, number) in text.split_inclusive('\n').zip(1_usize..) {
-        if line.starts_with("---") {
-            defined.clear();
-            redefined = None;
-        }
-        let code = if line.starts_with('#') { "" } else { line.split(" #").next().unwrap_or("") };
-        for (column, _) in code.match_indices('&') {
-            if column == 0 || code[..column].ends_with([' ', '\t', '[', '{', ',']) {
-                let name = code[column + 1..].split(|c| !is_name(c)).next().unwrap_or("");
-                suspects.extend(redefined);
-                redefined = defined.insert(name, number).map(|it| (start + column, (name, it)));
-            }
-        }
-        start += line.len();
-    }
-    if suspects.is_empty() {
-        return Ok(());
-    }
-    // A `&` may be part of a string. A `@` in its place is valid only there.
-    let mut probe = text.as_bytes().to_vec();
-    suspects.keys().for_each(|offset| probe[*offset] = b'@');
-    let error = serde_yaml_ng::Deserializer::from_slice(&probe)
-        .find_map(|document| document.deserialize_ignored_any(de::IgnoredAny).err());
-    let Some(at) = error.and_then(|error| error.location()) else { return Ok(()) };
-    let Some((name, first)) = suspects.get(&at.index()) else { return Ok(()) };
-    let message = format!("the anchor '&{}' is already defined in line {first}", excerpt(name));
-    Err(Mistake::new(at.line(), message + "; rename one of them"))
-}
-
-#[derive(Default)]
-struct BuildState {
-    budget: Budget,
-    /// Why [`Build`] failed, unless the syntax is invalid.
-    rejection: Option<String>,
-    /// The keys that enclose the failure, innermost first.
-    keys: Vec<String>,
-}
-
-impl BuildState {
-    fn reject<E: de::Error>(&mut self, message: String) -> E {
-        E::custom(self.rejection.insert(message))
-    }
-
-    fn explain(&mut self, text: &str, error: &serde_yaml_ng::Error) -> Mistake {
-        let (line, offset) = error.location().map_or((1, 0), |at| (at.line(), at.index()));
-        let advice = match text.as_bytes().get(offset..).unwrap_or_default() {
-            [b':', b'{' | b'[' | b'}' | b']' | b',', ..] => "write a space after the colon",
-            [b':', ..] => {
-                "check the indentation and brackets, and quote a value that contains ': '"
-            }
-            [b'\t', ..] => "indent with spaces, not tabs",
-            [b'*', ..] => {
-                "an alias ('*name') needs an earlier anchor ('&name') in its own document"
-            }
-            [b'@' | b'`' | b'%', ..] => "quote a value that starts with this character",
-            _ if text.get(..offset).is_some_and(|before| before.ends_with('*')) => {
-                "quote a value that starts with '*'"
-            }
-            _ => "check the indentation, brackets and quotes",
-        };
-        // These make a line part of a string, so the error appears in a later one.
-        let cause = text.lines().zip(1..=line).find_map(|(content, number)| {
-            if content.contains(":\u{a0}") || content.starts_with('\u{a0}') {
-                Some(format!("replace the no-break space in line {number} with a space"))
-            } else {
-                content
-                    .starts_with("//")
-                    .then(|| format!("start the comment in line {number} with '#'"))
-            }
-        });
-        let advice = cause.as_deref().unwrap_or(advice);
-        let syntax = || format!("invalid YAML: {advice} ({error})");
-        let mistake = Mistake::new(line, self.rejection.take().unwrap_or_else(syntax));
-        self.keys.iter().fold(mistake, |mistake, key| mistake.under_key(key))
-    }
-}
-
-/// Builds a node, without lines and spellings, and charges it to the budget.
-struct Build<'a> {
-    state: &'a mut BuildState,
-    depth: usize,
-}
-
-impl Build<'_> {
-    fn child(&mut self) -> Build<'_> {
-        Build { state: self.state, depth: self.depth + 1 }
-    }
-
-    fn charge<E: de::Error>(&mut self, text_bytes: usize) -> Result<(), E> {
-        self.state.budget.charge(self.depth, text_bytes).map_err(|why| self.state.reject(why))
-    }
-
-    fn scalar<E: de::Error>(mut self, value: Value) -> Result<Kind, E> {
-        self.charge::<E>(value.as_str().map_or(0, str::len))?;
-        Ok(Kind::Scalar { value, text: String::new() })
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for Build<'_> {
-    type Value = Node;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Node, D::Error> {
-        deserializer.deserialize_any(self).map(|kind| Node { line: 0, kind })
-    }
-}
-
-/// Implements the visits of scalars.
-macro_rules! scalars {
-    ($($visit:ident($($name:ident: $type:ty)?) => $value:expr,)*) => {
-        $(fn $visit<E: de::Error>(self $(, $name: $type)?) -> Result<Kind, E> {
-            self.scalar($value)
-        })*
-    };
-}
-
-impl<'de> Visitor<'de> for Build<'_> {
-    type Value = Kind;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("any YAML value")
-    }
-
-    scalars! {
-        visit_unit() => Value::Null,
-        visit_none() => Value::Null,
-        visit_bool(value: bool) => value.into(),
-        visit_i64(value: i64) => value.into(),
-        visit_u64(value: u64) => value.into(),
-        visit_f64(value: f64) => value.into(),
-        visit_i128(value: i128) => value.to_string().into(),
-        visit_u128(value: u128) => value.to_string().into(),
-        visit_str(value: &str) => value.into(),
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut access: A) -> Result<Kind, A::Error> {
-        self.charge::<A::Error>(0)?;
-        let mut items = Vec::new();
-        while let Some(item) = access.next_element_seed(self.child())? {
-            items.push(item);
-        }
-        Ok(Kind::List(items))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut access: A) -> Result<Kind, A::Error> {
-        self.charge::<A::Error>(0)?;
-        let mut entries = Vec::new();
-        while let Some(key) = access.next_key_seed(self.child())? {
-            let value = access.next_value_seed(self.child());
-            if let (Err(_), Kind::Scalar { value: Value::String(name), .. }) = (&value, &key.kind) {
-                self.state.keys.push(name.clone());
-            }
-            entries.push((key, value?));
-        }
-        Ok(Kind::Map(entries))
-    }
-
-    /// Visits a tagged value.
-    fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<Kind, A::Error> {
-        let tag = excerpt(&tagged.variant::<String>()?.0);
-        let why = format!("the tag !{tag} is not supported; quote a value that starts with '!'");
-        Err(self.state.reject(why))
-    }
-}
-
-/// Finds the lines of a text's slices.
-struct Lines {
-    /// The address of each line.
-    starts: Vec<usize>,
-    /// The line of the last slice. Scalars that are not slices, such as those with escapes, use it.
-    current: usize,
-    /// Limits the spellings of numbers, which aliases repeat and [`Build`] does not see.
-    budget: Budget,
-}
-
-impl Lines {
-    fn new(text: &str) -> Self {
-        let lines = text.split_inclusive(if text.contains('\n') { '\n' } else { '\r' });
-        let starts = lines.map(|line| line.as_ptr().addr()).collect();
-        Self { starts, current: 1, budget: Budget::default() }
-    }
-}
-
-/// Adds lines and spellings to the node that [`Build`] made of the same YAML.
-struct Spell<'a> {
-    node: &'a mut Node,
-    lines: &'a mut Lines,
-}
-
-impl<'de> DeserializeSeed<'de> for Spell<'_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        match self.node.kind {
-            Kind::Scalar { .. } => deserializer.deserialize_str(self),
-            Kind::List(_) | Kind::Map(_) => deserializer.deserialize_any(self),
-        }
-    }
-}
-
-impl<'de> Visitor<'de> for Spell<'_> {
-    type Value = ();
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("any YAML value")
-    }
-
-    fn visit_borrowed_str<E: de::Error>(self, slice: &'de str) -> Result<(), E> {
-        let address = slice.as_ptr().addr();
-        self.lines.current = self.lines.starts.partition_point(|start| *start <= address);
-        self.visit_str(slice)
-    }
-
-    fn visit_str<E: de::Error>(self, spelling: &str) -> Result<(), E> {
-        let Kind::Scalar { text, .. } = &mut self.node.kind else { unreachable!("not a scalar") };
-        self.lines.budget.charge(0, spelling.len()).map_err(E::custom)?;
-        spelling.clone_into(text);
-        self.node.line = self.lines.current;
-        Ok(())
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<(), A::Error> {
-        let Kind::List(items) = &mut self.node.kind else { unreachable!("not a list") };
-        for node in items.iter_mut() {
-            access.next_element_seed(Spell { node, lines: self.lines })?;
-        }
-        self.node.line = items.first().map_or(self.lines.current, |item| item.line);
-        Ok(())
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<(), A::Error> {
-        let Kind::Map(entries) = &mut self.node.kind else { unreachable!("not a map") };
-        for (key, value) in entries.iter_mut() {
-            access.next_key_seed(Spell { node: key, lines: self.lines })?;
-            access.next_value_seed(Spell { node: value, lines: self.lines })?;
-        }
-        self.node.line = entries.first().map_or(self.lines.current, |(key, _)| key.line);
-        Ok(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -441,18 +335,77 @@ mod tests {
 
     #[test]
     fn redefined_anchor_never_gets_the_value_of_another() {
-        let error = load("ä: &x 1\nb: &x 2\nc: &y 3\nd: *x").unwrap_err().to_string();
-        assert!(
-            error.starts_with("line 2: the anchor '&x' is already defined in line 1"),
-            "{error}"
-        );
         for text in [
             "a: &x 1\nb: &x 2\nd: *x",
+            "a: &x 1\nb: &x 2\nc: &y 3\nd: *x",
             "a: &x 1\n---\nb: &x 2\nc: &y 3\nd: *x",
             "# a: &x 1\nb: &x 2\nc: &y 3\nd: *x",
             "b: &x 2\na: 'a &x'\nc: &y 3\nd: *x",
         ] {
             assert_eq!(load(text).unwrap().pop().unwrap().get("d").unwrap().text(), "2", "{text}");
         }
+    }
+
+    fn check(text: &str) -> Result<(), String> {
+        load(text).map(drop).map_err(|mistake| mistake.to_string())
+    }
+
+    #[test]
+    fn flow_nesting_is_rejected_however_it_is_disguised() {
+        for level in [
+            "[",
+            "{a: ",
+            "[\n",
+            "[']', ",
+            "[\"\\\"]\", ",
+            "[ # ]\n",
+            "[it's, ",
+            "[a: ']', ",
+            "[&a ']', ",
+            "[!!str ']', ",
+            "[a #]\n, ",
+            "[?']', ",
+            "['a''] ', ",
+            "[a#b, ",
+        ] {
+            for head in ["topics: ", "a: it's\nb: ", "a: |\n  \"[\nb: "] {
+                let error = check(&(head.to_owned() + &level.repeat(1_000)));
+                assert!(error.unwrap_err().contains("nesting depth limit"), "{head}{level}");
+            }
+        }
+    }
+
+    #[test]
+    fn block_nesting_is_rejected() {
+        let indented: String = (0..100).map(|depth| " ".repeat(depth) + "a:\n").collect();
+        for text in ["- ".repeat(100_000), "? ".repeat(100_000), indented, "&a [*a]".to_owned()] {
+            let error = check(&text).unwrap_err();
+            assert!(error.contains("nesting depth limit"), "{error}");
+        }
+    }
+
+    #[test]
+    fn alias_expansion_is_bounded() {
+        let wide = format!("a: &a [{}]\nb: [{}]", "x,".repeat(2_000), "*a,".repeat(2_000));
+        assert!(check(&wide).unwrap_err().contains("limit of 1000000 values"));
+        let long = format!("a: &a {}\nb: [{}]", "x".repeat(100_000), "*a,".repeat(2_000));
+        assert!(check(&long).unwrap_err().contains("limit of 32 MiB"));
+        let mut laughs = "a0: &a0 [x]\n".to_owned();
+        for level in 1..30 {
+            laughs += &format!("a{level}: &a{level} [{}]\n", format!("*a{},", level - 1).repeat(9));
+        }
+        assert!(check(&laughs).unwrap_err().contains("limit"));
+    }
+
+    #[test]
+    fn long_ordinary_documents_pass() {
+        let entry = |n| {
+            format!(
+                "# [{n}] isn't used, see {{docs}}\nk{n}: {{may: ['a b', \"c [d]\"], to: *base}} # ok\n"
+            )
+        };
+        let entries: String = (0..2_000).map(entry).collect();
+        assert_eq!(check(&format!("base: &base {{a: !!str 1}}\n{entries}")), Ok(()));
+        assert_eq!(check(""), Ok(()));
     }
 }

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use highwater_testing::until;
-use highwater_transport::http1::Connection;
+use highwater_transport::http1::{Client, ClientBuilder};
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
 
 use crate::cluster::Cluster;
 use crate::queues::{consume, wait_for_dead_letters};
@@ -39,14 +38,14 @@ fn differences(path: &str, web: &Value, cli: &Value) -> Vec<String> {
 
 async fn get(cluster: &Cluster, path: &str) -> Value {
     let address = cluster.broker.web_addr().unwrap();
-    let socket = TcpStream::connect(address).await.unwrap();
-    let mut connection = Connection::open(socket, None).await.unwrap();
-    let request = http::Request::get(format!("/v1/{path}"))
-        .header("host", address.to_string())
+    let request = http::Request::get(format!("http://{address}/v1/{path}"))
         .header("accept", "application/json");
-    let response = connection.send(request.body(Bytes::new()).unwrap()).await.unwrap();
+    let response = Client::new(None, ClientBuilder::no_proxy)
+        .send(request.body(Bytes::new()).unwrap(), 1 << 20)
+        .await
+        .unwrap();
     assert!(response.status().is_success(), "{path}: {}", response.status());
-    serde_json::from_slice(&connection.read(response.into_body(), 1 << 20).await.unwrap()).unwrap()
+    serde_json::from_slice(response.body()).unwrap()
 }
 
 /// Compares a command's output with the part at `pointer` of the response from `/v1/PATH`.

@@ -24,7 +24,8 @@ pub fn read_config(input: impl Read) -> io::Result<Vec<u8>> {
 
 /// Reads a configuration file, certificate, key set or secret as UTF-8.
 pub fn read_config_text(input: impl Read) -> io::Result<String> {
-    io::read_to_string(read_config(input)?.as_slice())
+    crate::typed::text(&read_config(input)?)
+        .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
 #[cfg(test)]

@@ -40,30 +40,17 @@ pub fn path(text: &str, home: Option<&OsStr>) -> Result<PathBuf, String> {
 /// Decodes a text file as UTF-8, or as UTF-16 if it starts with a UTF-16 byte order mark, and
 /// strips any mark. Errors are phrases that the caller prefixes with the file's name.
 pub fn text(content: &[u8]) -> Result<String, String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks::<2>();
-        let units = pairs.iter().map(|pair| unit(*pair));
-        let text: Result<String, _> = char::decode_utf16(units).collect();
-        text.ok().filter(|_| rest.is_empty()).ok_or_else(|| {
-            "is truncated or damaged: it has a UTF-16 byte order mark but is not valid UTF-16"
-                .to_owned()
-        })
-    };
-    match content {
-        [0xff, 0xfe, rest @ ..] => return utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => return utf16(rest, u16::from_be_bytes),
-        _ => {}
-    }
-    let bytes = content.trim_prefix(b"\xef\xbb\xbf");
-    if bytes.contains(&0) {
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(content);
+    if text.contains('\0') {
         let message = "is not text: if it is UTF-16, save it with a byte order mark, or as UTF-8";
         return Err(message.to_owned());
     }
-    std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
-        let before = &bytes[..error.valid_up_to()];
-        let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-        format!("is not UTF-8 in line {line}: save it as UTF-8")
-    })
+    if is_malformed {
+        let valid = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+        let line = valid.split('\n').count();
+        return Err(format!("is not {} in line {line}: save it as UTF-8", encoding.name()));
+    }
+    Ok(text.into_owned())
 }
 
 /// The maximum length of untrusted text quoted in a message.
@@ -84,7 +71,7 @@ pub fn nearest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Opt
     let typed = normalized(&excerpt(typed));
     let candidates = known.into_iter().filter_map(|word| {
         let candidate = normalized(word);
-        let distance = edit_distance(&typed, &candidate);
+        let distance = strsim::levenshtein(&typed, &candidate);
         let is_abbreviated = typed.len().min(candidate.len()) >= 4
             && (candidate.starts_with(&typed) || typed.starts_with(&candidate));
         (distance <= candidate.len().div_ceil(3) || is_abbreviated).then_some((distance, word))
@@ -96,27 +83,6 @@ pub fn nearest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Opt
 #[doc(hidden)]
 pub fn suggestion<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     nearest(typed, known).map(|word| format!(" (did you mean '{word}'?)")).unwrap_or_default()
-}
-
-/// Levenshtein distance in bytes; keys are short.
-#[doc(hidden)]
-pub fn edit_distance(from: &str, to: &str) -> usize {
-    let to = to.as_bytes();
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (line, a) in from.bytes().enumerate() {
-        let mut diagonal = line;
-        let mut left = line + 1;
-        for (cell, b) in row.iter_mut().skip(1).zip(to) {
-            let replaced = diagonal + usize::from(a != *b);
-            diagonal = *cell;
-            left = replaced.min(left + 1).min(*cell + 1);
-            *cell = left;
-        }
-        if let Some(first) = row.first_mut() {
-            *first = line + 1;
-        }
-    }
-    row.last().copied().unwrap_or_default()
 }
 
 #[cfg(test)]

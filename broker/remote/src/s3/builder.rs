@@ -73,7 +73,7 @@ pub(super) fn clients(
         .with_allow_http(!is_https)
         .with_disable_bulk_delete(true)
         .with_retry(RETRY)
-        .with_http_connector(Connector::new(roots, Arc::clone(&skew))?);
+        .with_http_connector(Connector::new(roots, Arc::clone(&skew)));
     let builder = with_credentials(builder, &config.credentials)?;
     let build = |builder: AmazonS3Builder| {
         builder.build().map_err(|error| StoreError::config(error.to_string()))

@@ -23,6 +23,7 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SIGNING_TIME: &str = "x-amz-date";
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
+#[derive(Debug)]
 pub(super) struct ClockSkew {
     region: String,
     /// Weak, because a provider of machine credentials owns a transport, which owns this.

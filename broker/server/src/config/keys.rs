@@ -7,7 +7,6 @@ use std::path::PathBuf;
 
 use highwater_wire::quantity::Quantity;
 use highwater_wire::typed;
-use highwater_wire::typed::edit_distance;
 use highwater_wire::v1::CompatibilityLevel;
 
 use super::{Config, InternalTlsMode, LogFormat, NamedListener, remote, schemas, traces, web};
@@ -595,7 +594,7 @@ pub(super) fn nearest(key: &str) -> String {
         .min_by_key(|known| {
             // A correct key in the wrong section counts as a single edit.
             let tail = |name: &str| name.rsplit('.').next().unwrap_or_default().to_owned();
-            edit_distance(key, known).min(1 + edit_distance(&tail(key), &tail(known)))
+            strsim::levenshtein(key, known).min(1 + strsim::levenshtein(&tail(key), &tail(known)))
         })
         .unwrap_or_default()
         .to_owned()

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use highwater_wire::typed::{edit_distance, excerpt};
+use highwater_wire::typed::excerpt;
 
 use super::addresses::check_reachable;
 use super::keys::{parse_choice, parse_path, parse_text};
@@ -225,7 +225,7 @@ pub(super) fn nearest(key: &str) -> Option<String> {
     let (section, field) = key.rsplit_once('.').filter(|_| key.starts_with("mirror"))?;
     let source = section.rsplit_once('.')?.1;
     let source = if source.starts_with("source") { "NAME".to_owned() } else { excerpt(source) };
-    let distance = |name: &&str| (!field.contains(*name), edit_distance(field, name));
+    let distance = |name: &&str| (!field.contains(*name), strsim::levenshtein(field, name));
     let field = FIELDS.iter().map(|known| known.name).min_by_key(distance)?;
     Some(format!("{SOURCE_PREFIX}{source}.{field}"))
 }

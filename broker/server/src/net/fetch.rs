@@ -4,31 +4,33 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_transport::http1::{self, Connection};
+use highwater_transport::http1::{self, Client};
 use http::request::Builder;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, header};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::ClientConfig;
 
-use super::proxy::Proxy;
-use super::tls::{TlsFileError, connector_trusting, source_connector};
+use super::tls::{TlsFileError, source_tls, tls_trusting};
 use super::url::redacted;
 use crate::config::MirrorSource;
 
 /// The default timeout of a request, and size limit of a response.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const BYTES_MAX: usize = 256 << 10;
-/// The `User-Agent` header. Web application firewalls reject requests without one.
-pub(super) const USER_AGENT: &str = concat!("highwater/", env!("CARGO_PKG_VERSION"));
 /// The `Accept` header. Kubernetes serves its keys only as `jwk-set+json` (RFC 7517, 8.5).
 const ACCEPT: &str = "application/json, application/jwk-set+json";
 
 /// An HTTP/1.1 client, for either `https://` or `http://` URLs.
 pub(crate) struct Fetcher {
-    tls: Option<TlsConnector>,
-    proxy: Option<Proxy>,
+    client: Client,
     bytes_max: usize,
     timeout: Duration,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Route {
+    Direct,
+    /// Through the proxy of `HTTPS_PROXY`, except to the hosts of `NO_PROXY`.
+    ProxyOfEnvironment,
 }
 
 /// Why a request failed.
@@ -53,31 +55,41 @@ impl From<String> for FetchError {
 impl Fetcher {
     /// Creates a client that trusts the CAs in the file `ca_file`, or else the system's. `key`
     /// is that file's configuration key, for error messages.
-    pub(crate) fn new(key: &'static str, ca_file: Option<&Path>) -> Result<Self, TlsFileError> {
-        Ok(Self { tls: Some(connector_trusting(key, ca_file)?), ..Self::plain() })
+    pub(crate) fn new(
+        key: &'static str,
+        ca_file: Option<&Path>,
+        route: Route,
+    ) -> Result<Self, TlsFileError> {
+        Ok(Self::with_tls(Some(tls_trusting(key, ca_file)?), route))
     }
 
     /// A client for servers without TLS.
     pub(crate) fn plain() -> Self {
-        Self { tls: None, proxy: None, bytes_max: BYTES_MAX, timeout: TIMEOUT }
+        Self::with_tls(None, Route::Direct)
     }
 
     /// A client for the schema registry of a mirror's source, with that source's certificates.
     pub(crate) fn for_registry(source: &MirrorSource, url: &str) -> Result<Self, TlsFileError> {
         let is_encrypted = url.parse::<Uri>().is_ok_and(|it| it.scheme_str() == Some("https"));
-        Ok(Self {
-            tls: is_encrypted.then(|| source_connector(&source.with_registry_cas())).transpose()?,
-            ..Self::plain()
-        })
+        let tls = is_encrypted.then(|| source_tls(&source.with_registry_cas())).transpose()?;
+        Ok(Self::with_tls(tls, Route::Direct))
+    }
+
+    fn with_tls(tls: Option<ClientConfig>, route: Route) -> Self {
+        let is_encrypted = tls.is_some();
+        let client = Client::new(tls, |builder| {
+            // Requests are too far apart for a connection to stay usable.
+            let builder = builder.https_only(is_encrypted).pool_max_idle_per_host(0);
+            match route {
+                Route::Direct => builder.no_proxy(),
+                Route::ProxyOfEnvironment => builder,
+            }
+        });
+        Self { client, bytes_max: BYTES_MAX, timeout: TIMEOUT }
     }
 
     pub(crate) fn with_limits(self, bytes_max: usize, timeout: Duration) -> Self {
         Self { bytes_max, timeout, ..self }
-    }
-
-    /// Connects through the proxy of `HTTPS_PROXY`, except to the hosts of `NO_PROXY`.
-    pub(crate) fn with_proxy_from_env(self) -> Self {
-        Self { proxy: Proxy::from_env(), ..self }
     }
 
     /// Fetches a JSON document.
@@ -86,7 +98,7 @@ impl Fetcher {
         address: &str,
         authorization: Option<&HeaderValue>,
     ) -> Result<Bytes, String> {
-        self.fetch(address, authorization).await.map_err(error_text)
+        self.fetch(address, authorization).await.map_err(|error| error.why)
     }
 
     /// Like [`Self::get`], for a caller that distinguishes between failures.
@@ -130,59 +142,29 @@ impl Fetcher {
             .map_err(|error| FetchError { why: format!("{}: {error}", redacted(address)), ..error })
     }
 
-    /// Opens a connection. `host` is written as in a URL, so an IPv6 address has brackets.
-    async fn connect(&self, host: &str, port: u16) -> Result<Connection, String> {
-        let name = strip_brackets(host);
-        let stream = match self.proxy.as_ref().filter(|proxy| proxy.applies_to(name, port)) {
-            Some(proxy) => proxy.connect(&format!("{host}:{port}")).await?,
-            None => TcpStream::connect((name, port)).await.map_err(error_text)?,
-        };
-        Connection::open(stream, self.tls.as_ref().map(|tls| (tls, name))).await.map_err(error_text)
-    }
-
     async fn exchange(
         &self,
         request: Builder,
         address: &str,
         body: Bytes,
     ) -> Result<Bytes, FetchError> {
-        let uri: Uri = address.parse().map_err(|_| "is not a valid URL".to_owned())?;
-        let (scheme, port) = if self.tls.is_some() { ("https", 443) } else { ("http", 80) };
-        let authority = uri.authority().filter(|_| uri.scheme_str() == Some(scheme));
-        let authority = authority.ok_or_else(|| format!("is not an {scheme}:// URL"))?;
-        let host_and_port = authority.as_str().rsplit('@').next().unwrap_or_default();
-        let mut connection =
-            self.connect(authority.host(), authority.port_u16().unwrap_or(port)).await?;
-        let request = request
-            .uri(uri.path_and_query().map_or("/", |it| it.as_str()))
-            .header(header::HOST, host_and_port)
-            .header(header::USER_AGENT, USER_AGENT)
-            .header(header::ACCEPT, ACCEPT)
-            .body(body)
-            .map_err(error_text)?;
-        let response = connection.send(request).await.map_err(error_text)?;
-        if !response.status().is_success() {
-            let seconds = response.headers().get(header::RETRY_AFTER);
-            let seconds = seconds.and_then(|it| it.to_str().ok()?.parse().ok());
-            return Err(FetchError {
-                why: format!("responded with status {}", response.status()),
-                status: Some(response.status()),
-                retry_after: seconds.map(Duration::from_secs),
-                is_too_large: false,
-            });
+        let request = request.uri(address).header(header::ACCEPT, ACCEPT).body(body);
+        let request = request.map_err(|_| "is not a valid URL".to_owned())?;
+        let response =
+            self.client.send(request, self.bytes_max).await.map_err(|error| FetchError {
+                is_too_large: matches!(error, http1::Error::TooLarge(_)),
+                ..FetchError::from(error.to_string())
+            })?;
+        if response.status().is_success() {
+            return Ok(response.into_body());
         }
-        connection.read(response.into_body(), self.bytes_max).await.map_err(|error| FetchError {
-            is_too_large: matches!(error, http1::Error::TooLarge(_)),
-            ..FetchError::from(error.to_string())
+        let seconds = response.headers().get(header::RETRY_AFTER);
+        let seconds = seconds.and_then(|it| it.to_str().ok()?.parse().ok());
+        Err(FetchError {
+            why: format!("responded with status {}", response.status()),
+            status: Some(response.status()),
+            retry_after: seconds.map(Duration::from_secs),
+            is_too_large: false,
         })
     }
-}
-
-/// A host without the brackets that an IPv6 address has in a URL.
-pub(super) fn strip_brackets(host: &str) -> &str {
-    host.trim_start_matches('[').trim_end_matches(']')
-}
-
-fn error_text(error: impl ToString) -> String {
-    error.to_string()
 }

@@ -11,7 +11,6 @@ mod in_flight;
 mod incoming;
 mod large_requests;
 mod peer_stages;
-mod proxy;
 mod resolver;
 mod serving;
 mod tls;
@@ -22,7 +21,7 @@ pub(crate) use certificate_check::explain_rejection;
 pub(crate) use clients::{ClientIdentity, ClientListing, ConnectedClients};
 pub(crate) use connection_limiter::{ConnectionLimiter, ConnectionPermit};
 pub(crate) use connection_slots::{ConnectionCounts, ConnectionSlot};
-pub(crate) use fetch::{FetchError, Fetcher};
+pub(crate) use fetch::{FetchError, Fetcher, Route};
 pub(crate) use forwarded::ForwardedConnection;
 pub(crate) use in_flight::{ByteBudget, InFlight, InFlightPermit};
 pub(crate) use incoming::{
@@ -34,7 +33,7 @@ pub(crate) use peer_stages::PeerStages;
 pub(crate) use resolver::CachingResolver;
 pub(crate) use serving::{run_http, serve_each};
 pub use tls::certificate_warnings;
-pub(crate) use tls::{Certificates, NodeTls, TLS_ALERT_RECORD, TlsFileError, source_connector};
+pub(crate) use tls::{Certificates, NodeTls, TLS_ALERT_RECORD, TlsFileError, source_tls};
 pub(crate) use wire::{PlainOrTls, certified_node};
 
 use tokio::sync::watch;

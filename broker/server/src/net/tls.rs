@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_transport::http1::{crypto_provider, tls_connector};
+use highwater_transport::http1::{crypto_provider, tls_config};
 use highwater_wire::pem;
 use parking_lot::{Mutex, RwLock};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -122,18 +122,17 @@ impl ConfiguredFile {
     }
 }
 
-/// Returns a connector for external servers that trusts the CAs in a file, or else the system's.
-pub(super) fn connector_trusting(
+/// Returns the settings for external servers, which trust the CAs in a file, or else the system's.
+pub(super) fn tls_trusting(
     key: &'static str,
     ca_file: Option<&Path>,
-) -> Result<TlsConnector, TlsFileError> {
+) -> Result<ClientConfig, TlsFileError> {
     let ca = ca_file.map(|path| ConfiguredFile::new(key, path).load()).transpose()?;
-    let roots = trusted_roots(key, ca)?;
-    tls_connector(roots).map_err(|error| TlsFileError { key, why: error.to_string() })
+    Ok(tls_config(trusted_roots(key, ca)?))
 }
 
-/// Returns a connector for the brokers of a mirror's source.
-pub(crate) fn source_connector(source: &MirrorSource) -> Result<TlsConnector, TlsFileError> {
+/// Returns the settings for the brokers of a mirror's source.
+pub(crate) fn source_tls(source: &MirrorSource) -> Result<ClientConfig, TlsFileError> {
     let load = |key: &'static str, path: &Option<PathBuf>| match source
         .inline_pem(key.trim_start_matches("mirrors.sources.NAME."))
     {
@@ -148,11 +147,11 @@ pub(crate) fn source_connector(source: &MirrorSource) -> Result<TlsConnector, Tl
     let certificate = load("mirrors.sources.NAME.cert_file", &source.cert_file)?;
     let key = load("mirrors.sources.NAME.key_file", &source.key_file)?;
     let (Some((certificate, chain)), Some((key, key_text))) = (certificate, key) else {
-        return Ok(Arc::new(builder.with_no_client_auth()).into());
+        return Ok(builder.with_no_client_auth());
     };
     let chain = certificate.certificates(&chain)?;
     let client = builder.with_client_auth_cert(chain, key.private_key(&key_text)?);
-    Ok(Arc::new(client.map_err(|error| unusable_pair(&certificate, &key, error))?).into())
+    client.map_err(|error| unusable_pair(&certificate, &key, error))
 }
 
 fn unusable_pair(
@@ -362,12 +361,12 @@ impl Certificates {
     pub(crate) fn load(config: &Config) -> Result<Self, TlsFileError> {
         // Mirrors read their files for each connection, but a mistake should stop the start.
         for source in config.mirrors.sources.values().filter(|it| it.tls || it.ca_file.is_some()) {
-            source_connector(source)?;
+            source_tls(source)?;
         }
         for source in config.mirrors.sources.values().filter(|it| it.schemas_ca_file.is_some()) {
             let key = "mirrors.sources.NAME.schemas_ca_file";
             if let Some(path) = source.with_registry_cas().ca_file {
-                connector_trusting(key, Some(&path))?;
+                tls_trusting(key, Some(&path))?;
             }
         }
         Ok(Self { clients: ClientTls::load(config)?, nodes: NodeTls::load(config)? })

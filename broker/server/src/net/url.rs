@@ -35,7 +35,7 @@ pub(crate) fn split_credentials(url: &str) -> (String, Option<HeaderValue>) {
 }
 
 /// Converts a URL's `user:password` to the value of an authorization header.
-pub(super) fn basic_credentials(user_info: &str) -> String {
+fn basic_credentials(user_info: &str) -> String {
     let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
     let pair: Vec<u8> = percent_decode_str(&format!("{user}:{password}")).collect();
     format!("Basic {}", BASE64_STANDARD.encode(pair))

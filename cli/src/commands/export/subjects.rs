@@ -40,7 +40,7 @@ fn entry(registry: &Snapshot, version: &SchemaVersion, level: Compatibility) -> 
         schema_type: Some(Named(definition.schema_type)),
         compatibility: is_break.then_some(Named(Compatibility::None)),
         file: None,
-        schema: Some(definition.text.clone().into()),
+        schema: Some(definition.text.clone()),
         references: definition.references.iter().map(reference).collect(),
         metadata: definition.metadata.as_deref().and_then(|text| serde_json::from_str(text).ok()),
     }

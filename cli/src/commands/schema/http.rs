@@ -1,6 +1,5 @@
 //! Sends GET requests to the registry that `schema import` reads, with retries.
 
-use std::cell::RefCell;
 use std::time::Duration;
 
 use base64::Engine;
@@ -8,20 +7,17 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use highwater_client::plaintext;
 use highwater_schemas::confluent::{Transport, is_absent};
-use highwater_transport::http1::{self, Connection};
+use highwater_transport::http1::{self, Client, ClientBuilder};
 use http::{HeaderValue, Request, StatusCode, Uri, header};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 use crate::args::SchemaImport;
 use crate::failure::{Exit, Failure};
 use crate::profile::read_secret;
-use crate::tls::connector;
+use crate::tls;
 
 const ACCEPT: &str = "application/vnd.schemaregistry.v1+json, application/json";
-const USER_AGENT: &str = concat!("broker-cli/", env!("CARGO_PKG_VERSION"));
 /// The maximum size of a response: enough for a list of 100,000 long subjects.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 /// The maximum length of the server's explanation in an error.
@@ -34,14 +30,9 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(100);
 pub(super) struct Registry {
     /// The URL without a trailing slash. It has no credentials.
     url: String,
-    host: String,
-    port: u16,
-    authority: String,
-    path_prefix: String,
-    tls: Option<TlsConnector>,
+    client: Client,
     authorization: Option<HeaderValue>,
     timeout: Duration,
-    idle: RefCell<Vec<Connection>>,
 }
 
 impl Transport for Registry {
@@ -67,21 +58,20 @@ impl Registry {
                 .hint("write http://HOST:PORT or https://HOST:PORT, optionally with a path")
         };
         let uri: Uri = arguments.url.parse().map_err(|_| invalid())?;
-        let (tls, default_port) = match uri.scheme_str() {
+        let tls = match uri.scheme_str() {
             Some("https") => {
-                (Some(connector(arguments.source_ca_file.as_deref(), "--source-ca-file")?), 443)
+                Some(tls::config(arguments.source_ca_file.as_deref(), "--source-ca-file")?)
             }
             Some("http") if arguments.source_ca_file.is_some() => {
                 return Err(Failure::usage("--source-ca-file needs an https:// URL"));
             }
-            Some("http") => (None, 80),
+            Some("http") => None,
             _ => return Err(invalid()),
         };
         let authority = uri.authority().filter(|_| uri.query().is_none()).ok_or_else(invalid)?;
         let has_valid_port =
             authority.port_u16().is_some() || authority.host() == authority.as_str();
-        let host = authority.host().trim_matches(['[', ']']).to_owned();
-        if host.is_empty() || !has_valid_port {
+        if authority.host().is_empty() || !has_valid_port {
             return Err(invalid());
         }
         let authorization = authorization(arguments)?;
@@ -90,14 +80,9 @@ impl Registry {
         }
         Ok(Self {
             url: arguments.url.trim_end_matches('/').to_owned(),
-            host,
-            port: authority.port_u16().unwrap_or(default_port),
-            authority: authority.to_string(),
-            path_prefix: uri.path().trim_end_matches('/').to_owned(),
-            tls,
+            client: Client::new(tls, ClientBuilder::no_proxy),
             authorization,
             timeout,
-            idle: RefCell::default(),
         })
     }
 
@@ -151,10 +136,7 @@ impl Registry {
         let (mut attempt, url) = (1, &self.url);
         loop {
             let is_last = attempt == ATTEMPTS_MAX;
-            // The server may have closed every idle connection, so a retry uses a new one.
-            let idle = self.idle.borrow_mut().pop().filter(|_| attempt == 1);
-            let Ok(result) = tokio::time::timeout(self.timeout, self.exchange(idle, path)).await
-            else {
+            let Ok(result) = tokio::time::timeout(self.timeout, self.exchange(path)).await else {
                 let message = format!("GET {url}{path}: no response within {:?}", self.timeout);
                 return Err(Failure::new(Exit::TimedOut, message).hint("try a longer --timeout"));
             };
@@ -181,33 +163,16 @@ impl Registry {
         }
     }
 
-    async fn exchange(
-        &self,
-        idle: Option<Connection>,
-        path: &str,
-    ) -> Result<(StatusCode, Bytes), http1::Error> {
-        let mut request = Request::get(format!("{}{path}", self.path_prefix))
-            .header(header::HOST, &self.authority)
-            .header(header::ACCEPT, ACCEPT)
-            .header(header::USER_AGENT, USER_AGENT);
+    async fn exchange(&self, path: &str) -> Result<(StatusCode, Bytes), http1::Error> {
+        let mut request =
+            Request::get(format!("{}{path}", self.url)).header(header::ACCEPT, ACCEPT);
         if let Some(authorization) = &self.authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let request = request.body(Bytes::new()).map_err(http1::Error::connection)?;
-        let mut connection = match idle {
-            Some(connection) => connection,
-            None => {
-                let socket = TcpStream::connect((&*self.host, self.port)).await;
-                let tls = self.tls.as_ref().map(|tls| (tls, &*self.host));
-                Connection::open(socket.map_err(http1::Error::connection)?, tls).await?
-            }
-        };
-        let (head, body) = connection.send(request).await?.into_parts();
-        let body = connection.read(body, RESPONSE_BYTES_MAX).await?;
-        if !connection.is_closed() {
-            self.idle.borrow_mut().push(connection);
-        }
-        Ok((head.status, body))
+        let request =
+            request.body(Bytes::new()).map_err(|it| http1::Error::Invalid(it.to_string()))?;
+        let response = self.client.send(request, RESPONSE_BYTES_MAX).await?;
+        Ok((response.status(), response.into_body()))
     }
 }
 

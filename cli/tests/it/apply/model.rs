@@ -112,7 +112,7 @@ fn random_file(rng: &mut SmallRng) -> Value {
 }
 
 fn exported_state(cluster: &Cluster) -> State {
-    let export: Value = serde_yaml_ng::from_str(&cluster.run_ok(&["export"])).unwrap();
+    let export: Value = serde_saphyr::from_str(&cluster.run_ok(&["export"])).unwrap();
     let mut state = State::new();
     for (section, entries) in export.as_object().unwrap() {
         if section == "acls" {

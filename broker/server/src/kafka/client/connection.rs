@@ -16,8 +16,7 @@ use crate::config::{MirrorSource, split_address};
 use crate::env::{Clock, Tasks};
 use crate::mirrors::source::{SourceError, SourceErrorKind as Kind, SourceResult};
 use crate::net::{
-    CachingResolver, ConnectionLimiter, ConnectionPermit, PlainOrTls, TLS_ALERT_RECORD,
-    source_connector,
+    CachingResolver, ConnectionLimiter, ConnectionPermit, PlainOrTls, TLS_ALERT_RECORD, source_tls,
 };
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,7 +60,11 @@ impl Dialer {
         }
         // Each connection reads the files, so a renewed certificate needs no restart.
         let config = self.config.clone();
-        let connector = self.run_blocking(move || source_connector(&config)).await?;
+        let connector = self
+            .run_blocking(move || {
+                source_tls(&config).map(Arc::new).map(tokio_rustls::TlsConnector::from)
+            })
+            .await?;
         let connector =
             connector.map_err(|error| SourceError::new(Kind::NotConfigured, error.to_string()))?;
         let stream = within(HANDSHAKE_TIMEOUT, address, connector.connect(name, socket)).await;

@@ -23,7 +23,7 @@ use crate::cluster::StartError;
 use crate::config::{Config, OidcSection};
 use crate::env::Clock;
 use crate::error::{BrokerError, read_advice};
-use crate::net::{Fetcher, wait_until_set};
+use crate::net::{Fetcher, Route, wait_until_set};
 
 /// Interval between refreshes while every token has a known key.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
@@ -86,8 +86,12 @@ impl Provider {
                 if let Some(path) = &token_file {
                     read_token(path).map_err(invalid("auth.oidc.token_file"))?;
                 }
-                let fetcher = Fetcher::new("auth.oidc.ca_file", ca_file.as_deref())?;
-                Source::Discovery { fetcher: fetcher.with_proxy_from_env(), token_file }
+                let fetcher = Fetcher::new(
+                    "auth.oidc.ca_file",
+                    ca_file.as_deref(),
+                    Route::ProxyOfEnvironment,
+                )?;
+                Source::Discovery { fetcher, token_file }
             }
         };
         let expected = ExpectedClaims {

@@ -19,8 +19,7 @@ use tokio::task::JoinHandle;
 use crate::cluster::peer::PeerEvents;
 use crate::cluster::peer::PeerStreams;
 use crate::cluster::{
-    FEATURE_LEVEL, Node, NodeConfig, NodeDeps, NodeExtensions, NodeId, StartError,
-    may_need_migration,
+    FEATURE_LEVEL, Node, NodeConfig, NodeDeps, NodeId, StartError, may_need_migration,
 };
 use crate::config::{
     BoundAddresses, Config, DEFAULT_LISTENER, KAFKA_PREFIX, SCHEMA_LISTENER, WEB_LISTENER,
@@ -210,6 +209,7 @@ impl Broker {
             calls: calls.clone(),
             streams: streams.clone(),
             clock: clock.clone(),
+            cluster_clock: Arc::clone(&clock),
             disk: options.disk,
             tasks: tasks.clone(),
             metrics: Arc::clone(&metrics),
@@ -218,19 +218,8 @@ impl Broker {
         };
         let node_config = config.to_node_config(&addresses);
         log_advertised_addresses(&node_config);
-        let extensions = NodeExtensions {
-            needs_authorization: config.needs_authorization(),
-            confirmation: config.to_confirmation_policy(),
-            balance: config.to_balance_policy(),
-            peers: config.node_peers.clone(),
-            finalize_after_ms: config.cluster_finalize_after_ms,
-            internal_replication_factor: config.groups.offsets_replication_factor,
-            workers: config.node_workers,
-            cluster_clock: Arc::clone(&clock),
-        };
         // Recovery blocks on file reads.
-        let node =
-            tasks.run_blocking(move || Node::start_with(node_config, deps, extensions)).await;
+        let node = tasks.run_blocking(move || Node::start(node_config, deps)).await;
         let node = node.map_err(|error| StartError::Io(io::Error::other(error)))??;
         guard.set_incarnation(node.own_hello(0).incarnation);
         streams.set_events(Arc::new(node.clone()));

@@ -731,6 +731,13 @@ impl Config {
             compaction_map_bytes: self.storage.compaction_map_bytes,
             shutdown_ms_max: self.node.shutdown_ms_max,
             auth_is_on: self.auth.is_initially_on,
+            needs_authorization: self.needs_authorization(),
+            confirmation: self.to_confirmation_policy(),
+            balance: self.to_balance_policy(),
+            peers: self.node_peers.clone(),
+            finalize_after_ms: self.cluster_finalize_after_ms,
+            internal_replication_factor: self.groups.offsets_replication_factor,
+            workers: self.node_workers,
         }
     }
 

@@ -144,7 +144,7 @@ impl Node {
             own: self.id(),
             metadata_leader: self.metadata_leader(),
             silences: observed.nodes.dead.iter().map(|it| (*it, self.silence_of(*it))).collect(),
-            members_change: self.describe_metadata_member_change(&state.metadata),
+            members_change: self.members().describe_metadata_member_change(&state.metadata),
             state,
         };
         Survey::new(viewpoint, observed, suspects)

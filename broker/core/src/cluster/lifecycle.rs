@@ -24,13 +24,13 @@ use super::membership::bootstrap::{self, BootstrapOutcome, Bootstrapper};
 use super::membership::identity::{FOREIGN_IDENTITY_REMEDY, IdentityError, open_identity};
 use super::membership::joined::JoinRecord;
 use super::membership::migration;
-use super::membership::rollback_timer::{FINALIZE_AFTER_MS, RollbackTimer};
+use super::membership::rollback_timer::RollbackTimer;
 use super::membership::run_keeper::RunKeeper;
 use super::membership::runs::RunHistory;
 use super::metadata::{Metadata, MetadataMachine, STALE_DIRECTORY_REASON, too_old_message};
 use super::node::DefaultReplicas;
 use super::node::{Inner, Node};
-use super::options::{BalancePolicy, NodeConfig, NodeDeps, NodeExtensions, StartError};
+use super::options::{NodeConfig, NodeDeps, StartError};
 use super::peer::PeerStreams;
 use super::peers::Peers;
 use super::peers::addresses::AddressBook;
@@ -44,7 +44,7 @@ use super::recovery::fences::Fences;
 use super::saved_message::SavedMessage;
 use super::segment_transfers::SegmentTransfers;
 use super::view::authorization_marker;
-use super::view::confirmation_state::{Confirmation, ConfirmationPolicy};
+use super::view::confirmation_state::Confirmation;
 use super::view::metadata_client::MetadataClient;
 use super::view::shared_view::SharedView;
 use super::{METADATA_GROUP, NodeId};
@@ -54,7 +54,6 @@ use crate::replica::engine::workers_for;
 use crate::replica::{
     Engine, EngineConfig, NewReplica, PartitionSettings, PeerSender, ReplicaError, SegmentTransfer,
 };
-use crate::time::ClusterClock;
 
 /// The smallest runtime that can spare a thread for inline syncs.
 const INLINE_SYNC_THREADS_MIN: usize = 3;
@@ -95,28 +94,8 @@ impl Node {
     /// rejoins the cluster in the background. The node can serve immediately: requests that need
     /// the cluster fail with `NotReady` until then.
     pub fn start(config: NodeConfig, deps: NodeDeps) -> Result<Node, StartError> {
-        let clock = ClusterClock::new(Arc::clone(&deps.clock), Arc::clone(&deps.metrics));
-        let extensions = NodeExtensions {
-            needs_authorization: None,
-            confirmation: ConfirmationPolicy::default(),
-            balance: BalancePolicy::default(),
-            peers: Vec::new(),
-            finalize_after_ms: FINALIZE_AFTER_MS,
-            internal_replication_factor: config.default_replication_factor,
-            workers: None,
-            cluster_clock: Arc::new(clock),
-        };
-        Self::start_with(config, deps, extensions)
-    }
-
-    /// Starts a node like [`Node::start`], with all of its settings.
-    pub fn start_with(
-        config: NodeConfig,
-        mut deps: NodeDeps,
-        extensions: NodeExtensions,
-    ) -> Result<Node, StartError> {
-        let NodeExtensions { confirmation, finalize_after_ms, cluster_clock, .. } = extensions;
-        deps.clock = cluster_clock.clone();
+        let NodeConfig { confirmation, finalize_after_ms, .. } = config;
+        let cluster_clock = Arc::clone(&deps.cluster_clock);
         let data_dir = config.data_dir.clone();
         let failed =
             |source: StorageError| StartError::Storage { data_dir: data_dir.clone(), source };
@@ -161,7 +140,7 @@ impl Node {
             calls: Arc::clone(&deps.calls),
             promises: promises.map_err(failed)?,
             seeds: config.seeds.clone(),
-            peers: extensions.peers.into_iter().filter(|it| !config.seeds.contains(it)).collect(),
+            peers: config.peers.iter().filter(|it| !config.seeds.contains(it)).cloned().collect(),
             own,
             auth_is_on: config.auth_is_on,
             resolved: Mutex::default(),
@@ -181,7 +160,7 @@ impl Node {
             PeerStreamSender { streams: Arc::clone(&deps.streams), shaper: Arc::clone(&shaper) };
         let mut engine =
             engine_config(id, &config, &deps, &reserve, &leadership, &fault, (sender, pulls));
-        engine.workers = extensions.workers.unwrap_or(engine.workers);
+        engine.workers = config.workers.unwrap_or(engine.workers);
         deps.streams.set_streams_per_peer(engine.workers);
         let engine = Engine::start_with(engine, Arc::clone(&cluster_clock)).map_err(failed)?;
         let (stored, counter) = (engine.stored_runs(), identity.boot_counter);
@@ -196,7 +175,7 @@ impl Node {
             replicas: LocalReplicas::new(engine, Arc::clone(&deps.clock)),
             peers: Peers::new(Arc::clone(&deps.clock)),
             statuses: Default::default(),
-            balance_policy: extensions.balance,
+            balance_policy: config.balance,
             surveys: Default::default(),
             moves: Default::default(),
             balance_report: Default::default(),
@@ -206,7 +185,7 @@ impl Node {
             addresses: AddressBook::default(),
             foreign_clusters: Mutex::default(),
             claim: Default::default(),
-            needs_authorization: extensions.needs_authorization,
+            needs_authorization: config.needs_authorization.clone(),
             recovery_claims: RecoveryClaims::default(),
             copy_readings: Default::default(),
             fences,
@@ -219,7 +198,7 @@ impl Node {
             cluster_clock,
             rollback_timer,
             default_replicas: DefaultReplicas {
-                internal: extensions.internal_replication_factor,
+                internal: config.internal_replication_factor,
                 topics: config.default_replication_factor,
             },
             config,
@@ -258,15 +237,21 @@ impl Node {
         tasks.spawn(async move { node.repairs().repair_loop().await });
         let node = self.clone();
         tasks.spawn(async move { SegmentTransfers { node: &node }.pull_loop(pulls).await });
-        tasks.spawn(self.clone().move_loop());
-        tasks.spawn(self.clone().throttle_loop());
-        tasks.spawn(self.clone().membership_controller_loop());
-        tasks.spawn(self.clone().finalization_loop());
+        let node = self.clone();
+        tasks.spawn(async move { node.placement().move_loop().await });
+        let node = self.clone();
+        tasks.spawn(async move { node.placement().throttle_loop().await });
+        let node = self.clone();
+        tasks.spawn(async move { node.members().membership_controller_loop().await });
+        let node = self.clone();
+        tasks.spawn(async move { node.members().finalization_loop().await });
         tasks.spawn(self.clone().lease_loop());
         tasks.spawn(self.clone().producer_id_loop());
         tasks.spawn(self.clone().tombstone_expiry_loop());
-        tasks.spawn(self.clone().leader_balance_loop());
-        tasks.spawn(self.clone().abdication_loop());
+        let node = self.clone();
+        tasks.spawn(async move { node.placement().leader_balance_loop().await });
+        let node = self.clone();
+        tasks.spawn(async move { node.placement().abdication_loop().await });
         tasks.spawn(self.clone().status_loop());
     }
 
@@ -308,7 +293,7 @@ impl Node {
             return Err(StorageError::Corrupt { path, index: 0, detail });
         };
         self.inner.membership.bootstrapper.promises.save(founding.clone())?;
-        if !self.set_member(&founding.cluster_id, own.node_id)? {
+        if !self.members().set_member(&founding.cluster_id, own.node_id)? {
             return Ok(());
         }
         self.inner.statuses.has_founded.store(true, Ordering::Relaxed);
@@ -418,7 +403,10 @@ impl Node {
             }
             let take_part = async {
                 self.register().await;
-                futures::join!(self.wait_for_replicas(is_restart), self.watch_membership());
+                futures::join!(
+                    self.wait_for_replicas(is_restart),
+                    self.members().watch_membership()
+                );
             };
             futures::join!(take_part, keeper.run());
         };
@@ -433,7 +421,7 @@ impl Node {
         match self.inner.membership.bootstrapper.round(new_cluster_id).await {
             BootstrapOutcome::Waiting(why) => self.inner.membership.set_waiting_reason(why),
             BootstrapOutcome::Exists { members, cluster_id } => {
-                if let Err(why) = self.join(&members, &cluster_id).await {
+                if let Err(why) = self.members().join(&members, &cluster_id).await {
                     self.inner.membership.set_waiting_reason(why);
                 }
             }
@@ -503,7 +491,7 @@ impl Node {
             let outcome = tokio::select! {
                 outcome = self.propose_command(command.clone()) => outcome,
                 // The proposal could only time out, because a replaced node receives no metadata.
-                error = self.until_replaced() => Err(error),
+                error = self.members().until_replaced() => Err(error),
             };
             match outcome {
                 // The directory was found to be an old copy meanwhile.

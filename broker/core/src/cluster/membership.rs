@@ -27,6 +27,19 @@ use tokio::sync::Notify;
 use super::NodeId;
 use super::membership::bootstrap::Bootstrapper;
 use super::membership::joined::JoinRecord;
+use super::node::Node;
+
+/// Joins, removals, quorums and upgrades, as one node takes part in them.
+#[derive(Clone, Copy)]
+pub struct ClusterMembers<'a> {
+    node: &'a Node,
+}
+
+impl Node {
+    pub fn members(&self) -> ClusterMembers<'_> {
+        ClusterMembers { node: self }
+    }
+}
 
 /// This node's identity and membership state.
 pub(super) struct Membership {

@@ -48,15 +48,16 @@ pub use health::{
     Availability, Cutoff, DeadNode, Health, Minority, Observations, PartitionNames, Survey,
 };
 pub use highwater_wire::internal::StopMirroredTopics as MirrorStop;
+pub use membership::ClusterMembers;
 pub use membership::bootstrap::{FEATURE_LEVEL, check_version};
 pub use membership::migration::may_need_migration;
 pub use membership::rollback_timer::FINALIZE_AFTER_MS;
 pub use metadata::{removed_message, was_removed};
 pub use node::Node;
-pub use options::{BalancePolicy, NodeExtensions};
-pub use options::{NodeConfig, NodeDeps, StartError};
+pub use options::{BalancePolicy, NodeConfig, NodeDeps, StartError};
 pub use peers::in_sync::ReplicaStates;
 pub use peers::statuses::KAFKA_PREFIX;
+pub use placement::Placement;
 pub use placement::balance::PlannedMove;
 pub use placement::replication::{
     CONCURRENT_PROPOSALS_MAX, FAULT_TOLERANT_REPLICAS, REPLICA_ADDED, ReassignError, ReplicaSet,

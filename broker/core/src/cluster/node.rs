@@ -75,7 +75,7 @@ pub(super) struct Inner {
     /// Ids of foreign clusters found at former addresses of this cluster's nodes, by address.
     pub(super) foreign_clusters: Mutex<BTreeMap<String, String>>,
     pub(super) claim: Claim,
-    /// See [`super::NodeExtensions::needs_authorization`].
+    /// See [`super::NodeConfig::needs_authorization`].
     pub(super) needs_authorization: Option<String>,
     pub(super) fences: Fences,
     pub(super) recovery_claims: RecoveryClaims,

@@ -66,6 +66,18 @@ pub struct NodeConfig {
     pub shutdown_ms_max: u64,
     /// Whether a cluster that this node bootstraps starts with authorization enforced.
     pub auth_is_on: bool,
+    pub confirmation: ConfirmationPolicy,
+    pub balance: BalancePolicy,
+    /// The internal addresses, besides the seeds, at which the node looks for its cluster.
+    pub peers: Vec<String>,
+    /// The length of the rollback window after an upgrade.
+    pub finalize_after_ms: u64,
+    /// The number of replicas that internal topics grow to.
+    pub internal_replication_factor: u32,
+    /// The number of replica workers; `None` derives it from the available cores.
+    pub workers: Option<usize>,
+    /// Why the node cannot serve its clients while authorization is not enforced, if it cannot.
+    pub needs_authorization: Option<String>,
 }
 
 impl NodeConfig {
@@ -109,25 +121,6 @@ impl Default for BalancePolicy {
     }
 }
 
-/// The settings and dependencies that the public [`NodeConfig`] and [`NodeDeps`] cannot gain
-/// without breaking their API.
-pub struct NodeExtensions {
-    pub confirmation: ConfirmationPolicy,
-    pub balance: BalancePolicy,
-    /// The internal addresses, besides the seeds, at which the node looks for its cluster.
-    pub peers: Vec<String>,
-    /// The length of the rollback window after an upgrade.
-    pub finalize_after_ms: u64,
-    /// The number of replicas that internal topics grow to.
-    pub internal_replication_factor: u32,
-    /// The number of replica workers; `None` derives it from the available cores.
-    pub workers: Option<usize>,
-    /// Why the node cannot serve its clients while authorization is not enforced, if it cannot.
-    pub needs_authorization: Option<String>,
-    /// Replaces [`NodeDeps::clock`].
-    pub cluster_clock: Arc<ClusterClock>,
-}
-
 /// A node's dependencies, which the simulator and tests replace.
 #[derive(Clone)]
 pub struct NodeDeps {
@@ -137,6 +130,8 @@ pub struct NodeDeps {
     pub streams: Arc<dyn PeerStreams>,
     /// The clock.
     pub clock: Arc<dyn Clock>,
+    /// The same clock, to which the node reports its peers' times.
+    pub cluster_clock: Arc<ClusterClock>,
     /// The disk.
     pub disk: Arc<dyn Disk>,
     /// Spawns tasks.

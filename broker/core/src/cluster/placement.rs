@@ -30,6 +30,12 @@ use super::options::BalancePolicy;
 use super::planner::{Layout, Load, NodeFacts, Partition};
 use super::{GroupId, NodeId, PartitionView};
 
+/// The moves and leaderships of partitions, as one node plans or executes them.
+#[derive(Clone, Copy)]
+pub struct Placement<'a> {
+    node: &'a Node,
+}
+
 /// What one node knows about the cluster at one moment.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterState {
@@ -146,6 +152,10 @@ impl ClusterState {
 }
 
 impl Node {
+    pub fn placement(&self) -> Placement<'_> {
+        Placement { node: self }
+    }
+
     /// Returns the current state, with the sizes of the last survey.
     pub(crate) fn cluster_state(&self) -> ClusterState {
         let (metadata, now_ms) = (self.metadata(), self.inner.deps.clock.wall_ms());

@@ -287,7 +287,7 @@ impl Node {
         let older = self.engine().replica_of(group);
         let was_removed = matches!(older, Ok(Some(older)) if partition.removed.contains(&older));
         // Check the quorum again: another node may have died since the replacement was accepted.
-        if !was_removed && let Err(why) = self.check_quorum_without(group, &[]).await {
+        if !was_removed && let Err(why) = self.members().check_quorum_without(group, &[]).await {
             tracing::debug!(group, %why, "keeping the superseded replica until the group has a quorum without it");
             return false;
         }

@@ -104,7 +104,7 @@ impl SegmentTransfers<'_> {
                 0 => {
                     let running = transfers.running.load(Ordering::Relaxed);
                     let bytes = wanted.bytes.min(CHUNK_BYTES);
-                    self.node.pace_transfer(group_id, from_node, bytes, running).await
+                    self.node.placement().pace_transfer(group_id, from_node, bytes, running).await
                 }
                 repeated => repeated,
             };

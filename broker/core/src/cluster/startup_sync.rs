@@ -111,8 +111,10 @@ impl Node {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
-            let reports =
-                self.fetch_member_reports(pending.keys().copied().collect(), Duration::MAX).await;
+            let reports = self
+                .members()
+                .fetch_member_reports(pending.keys().copied().collect(), Duration::MAX)
+                .await;
             behind = self.count_behind(&mut pending, &reports);
         }
     }

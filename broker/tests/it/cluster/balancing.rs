@@ -303,7 +303,7 @@ async fn votes_spread_over_racks_and_pass_on_from_a_dead_node() {
     nodes.stop(index_of(dead)).await;
     voters_with(&nodes, |voters| is_spread(voters) && voters[1] != dead).await;
     until("the end of the joint configuration", || async {
-        nodes.running().all(|broker| broker.node().in_progress().is_empty())
+        nodes.running().all(|broker| broker.node().members().in_progress().is_empty())
     })
     .await;
     // Without the new voter, the metadata group would now have no majority.

@@ -13,13 +13,15 @@ async fn only_seed_finds_its_cluster_among_its_peers() {
         nodes.config(index).node_peers.clone_from(&addresses);
     }
     nodes.run_all().await;
-    until("three voters", || async { nodes.broker(0).node().in_progress().is_empty() }).await;
+    until("three voters", || async { nodes.broker(0).node().members().in_progress().is_empty() })
+        .await;
     let cluster_id = nodes.cluster_id(0);
     nodes.stop(0).await;
     nodes.wipe(0);
     nodes.run(0).await;
     nodes.wait_until_blocked_by(0, &["cluster add-node 1"]).await;
-    until("add-node", || async { nodes.broker(1).node().add_node(1).await.is_ok() }).await;
+    until("add-node", || async { nodes.broker(1).node().members().add_node(1).await.is_ok() })
+        .await;
     nodes.all_ready().await;
     assert_eq!(nodes.cluster_id(0), cluster_id);
 }
@@ -30,7 +32,7 @@ async fn removed_founder_joins_under_a_new_id() {
     nodes.join_extra_node().await;
     nodes.stop(1).await;
     let first = nodes.broker(0).node().clone();
-    until("remove-node", || async { first.remove_node(2).await.is_ok() }).await;
+    until("remove-node", || async { first.members().remove_node(2).await.is_ok() }).await;
     until("the removal", || async { !first.shared_view().nodes.contains_key(&2) }).await;
     nodes.wipe(1);
     nodes.run(1).await;
@@ -53,7 +55,7 @@ async fn grown_cluster_replicates_its_topics_and_stops_a_first_node_that_bootstr
     }
     let replicas = |name| first.topic(name, "").unwrap().partitions[1].replicas.len();
     until("three replicas", || async {
-        replicas("following") == 3 && first.in_progress().is_empty()
+        replicas("following") == 3 && first.members().in_progress().is_empty()
     })
     .await;
     assert_eq!(replicas("chosen"), 1);

@@ -29,7 +29,7 @@ impl Node {
         let groups = Vec::from_iter(unconfirmed.map(|it| it.group));
         match groups.is_empty() {
             true => MemberReports::default(),
-            false => self.fetch_member_reports(groups, RESPONSE_TIMEOUT).await,
+            false => self.members().fetch_member_reports(groups, RESPONSE_TIMEOUT).await,
         }
     }
 }

@@ -55,7 +55,7 @@ impl Node {
     pub(crate) fn declines_leadership(&self) -> bool {
         self.readiness_problems().next().is_some()
             || self.engine().is_disk_nearly_full()
-            || self.cannot_lead().is_some()
+            || self.placement().cannot_lead().is_some()
     }
 
     /// Returns this node's findings, apart from those of its replicas.

@@ -300,7 +300,7 @@ impl Node {
     ) -> Option<GetMembersResponse> {
         let calls = &self.inner.deps.calls;
         if node == self.id() {
-            Some(self.led_group_members(&request).await)
+            Some(self.members().led_group_members(&request).await)
         } else if !self.is_alive(node) {
             None
         } else {

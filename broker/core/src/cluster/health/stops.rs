@@ -140,7 +140,7 @@ impl Node {
         groups: Vec<GroupId>,
         nodes: &[NodeId],
     ) -> (Vec<(GroupId, Option<String>)>, NodeReports) {
-        let members = self.fetch_member_reports(groups.clone(), RESPONSE_TIMEOUT);
+        let members = self.members().fetch_member_reports(groups.clone(), RESPONSE_TIMEOUT);
         let (members, reports) = futures::join!(members, self.request_node_reports(nodes));
         let state = self.cluster_state();
         let check = |group: GroupId| match members.groups.get(&group) {

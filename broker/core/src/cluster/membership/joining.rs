@@ -13,6 +13,7 @@ use highwater_wire::internal::{
     FoundingMember, JoinClusterRequest, JoinClusterResponse, JoinNode, ReplaceMetadataReplica,
 };
 
+use super::ClusterMembers;
 use crate::cluster::metadata::removed_message;
 use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
@@ -46,23 +47,23 @@ async fn admit_if_expendable(node: &Node, joining: &FoundingMember) -> Result<()
     let held =
         state.metadata.topics.partitions().filter(|partition| partition.assigned_to(id).is_some());
     let groups = Vec::from_iter(held.map(|partition| partition.group).chain([METADATA_GROUP]));
-    let check = |group| async move { node.check_quorum_without(group, &[id]).await };
+    let check = |group| async move { node.members().check_quorum_without(group, &[id]).await };
     match stream::iter(groups).map(Ok).try_for_each_concurrent(CONCURRENT_CHECKS_MAX, check).await {
-        Ok(()) => node.add_node(id).await,
+        Ok(()) => node.members().add_node(id).await,
         // The join is then rejected, and names `cluster add-node`.
         Err(_) => Ok(()),
     }
 }
 
-impl Node {
+impl ClusterMembers<'_> {
     /// Sends a join request to each member in turn, and becomes a member. The error is
     /// human-readable, and the caller should retry.
-    pub(crate) async fn join(&self, members: &[String], cluster_id: &str) -> Result<(), String> {
-        let own = self.inner.membership.bootstrapper.own.clone();
+    pub(crate) async fn join(self, members: &[String], cluster_id: &str) -> Result<(), String> {
+        let own = self.node.inner.membership.bootstrapper.own.clone();
         let joined = match self.request_join(members, cluster_id, own.clone()).await {
             // The ID came from this node's position among the seeds, which it may be unable to change.
             Err(why)
-                if self.inner.config.node_id.is_none()
+                if self.node.inner.config.node_id.is_none()
                     && why.contains(&removed_message(own.node_id)) =>
             {
                 self.request_join(members, cluster_id, FoundingMember { node_id: 0, ..own }).await
@@ -73,7 +74,7 @@ impl Node {
     }
 
     async fn request_join(
-        &self,
+        self,
         members: &[String],
         cluster_id: &str,
         own: FoundingMember,
@@ -82,7 +83,7 @@ impl Node {
         let request = JoinClusterRequest { node: Some(own), replaces_metadata_replica_id: 0 };
         let mut errors: Vec<String> = Vec::new();
         for member in members {
-            match self.inner.deps.calls.join_cluster(member, request.clone()).await {
+            match self.node.inner.deps.calls.join_cluster(member, request.clone()).await {
                 Ok(joined) => {
                     let is_usable = joined.cluster_id == cluster_id
                         && joined.metadata_replica_id != 0
@@ -111,40 +112,40 @@ impl Node {
         ))
     }
 
-    async fn complete_join(&self, joined: JoinClusterResponse) -> Result<(), String> {
-        let node = self.clone();
-        let done = self.run_blocking(move || node.persist_join(joined)).await;
+    async fn complete_join(self, joined: JoinClusterResponse) -> Result<(), String> {
+        let node = self.node.clone();
+        let done = self.node.run_blocking(move || node.members().persist_join(joined)).await;
         done.map_err(|error| format!("the cluster accepted the join, but {error}"))
     }
 
-    fn persist_join(&self, joined: JoinClusterResponse) -> Result<(), StorageError> {
+    fn persist_join(self, joined: JoinClusterResponse) -> Result<(), StorageError> {
         let (cluster_id, node_id) = (joined.cluster_id.clone(), joined.node_id);
-        self.inner.membership.joined.save(joined)?;
+        self.node.inner.membership.joined.save(joined)?;
         self.set_member(&cluster_id, node_id)?;
         tracing::info!(cluster = cluster_id, node = node_id, "joined the cluster");
-        self.open_metadata().map_err(|error| self.metadata_open_error(error))
+        self.node.open_metadata().map_err(|error| self.node.metadata_open_error(error))
     }
 
     /// Makes this node a member, before its first replica is created. Returns false if it already
     /// is one.
-    pub(crate) fn set_member(&self, cluster_id: &str, id: NodeId) -> Result<bool, StorageError> {
-        self.inner.membership.set_member(cluster_id, id, || {
-            self.engine().set_node(id);
-            self.inner.leadership.set_own(id);
+    pub(crate) fn set_member(self, cluster_id: &str, id: NodeId) -> Result<bool, StorageError> {
+        self.node.inner.membership.set_member(cluster_id, id, || {
+            self.node.engine().set_node(id);
+            self.node.inner.leadership.set_own(id);
         })
     }
 
     /// Handles `NodeService.JoinCluster`.
     pub async fn join_cluster(
-        &self,
+        self,
         request: JoinClusterRequest,
     ) -> Result<JoinClusterResponse, BrokerError> {
-        self.shared_member_view()?;
+        self.node.shared_member_view()?;
         let node = request.node.unwrap_or_default();
         let incarnation = node.incarnation.clone();
         let requested = match request.replaces_metadata_replica_id {
             0 => {
-                admit_if_expendable(self, &node).await?;
+                admit_if_expendable(self.node, &node).await?;
                 Command::JoinNode(JoinNode { node: Some(node) })
             }
             replica_id => Command::ReplaceMetadataReplica(ReplaceMetadataReplica {
@@ -153,14 +154,14 @@ impl Node {
                 replica_id,
             }),
         };
-        let decision = self.propose_command(command(requested));
+        let decision = self.node.propose_command(command(requested));
         tokio::time::timeout(DECISION_TIMEOUT, decision).await.map_err(|_| BrokerError::NotReady {
             why: "this member is up, but its metadata group cannot accept a node; a majority of the \
                   nodes must be up"
                 .into(),
         })??;
-        let metadata = self.metadata();
-        let nodes = self.inner.addresses.nodes(&metadata);
+        let metadata = self.node.metadata();
+        let nodes = self.node.inner.addresses.nodes(&metadata);
         let joined = nodes.values().find(|node| node.incarnation == incarnation);
         let joined = joined.ok_or_else(|| BrokerError::NotReady {
             why: "the node was removed right after it joined".into(),
@@ -176,16 +177,16 @@ impl Node {
     }
 
     /// Explains why a node is not a member, if it was replaced.
-    pub fn replaced_message(&self, node: NodeId) -> Option<String> {
-        let metadata = self.metadata();
+    pub fn replaced_message(self, node: NodeId) -> Option<String> {
+        let metadata = self.node.metadata();
         metadata.replaced_nodes.contains_key(&node).then(|| metadata.non_member_message(node))
     }
 
     /// Waits until this node knows that it was replaced.
-    pub(crate) async fn until_replaced(&self) -> BrokerError {
+    pub(crate) async fn until_replaced(self) -> BrokerError {
         loop {
             tokio::time::sleep(REPLACED_POLL_INTERVAL).await;
-            if self.was_replaced() {
+            if self.node.was_replaced() {
                 return BrokerError::NotReady { why: "the node was replaced".into() };
             }
         }
@@ -193,37 +194,41 @@ impl Node {
 
     /// Runs until the metadata leader rejects this node as a member, then fails the node.
     /// Membership is checked only while there is no contact with the leader.
-    pub(crate) async fn watch_membership(&self) {
-        let (peers, mut may_have_returned) = (&self.inner.peers, false);
+    pub(crate) async fn watch_membership(self) {
+        let (peers, mut may_have_returned) = (&self.node.inner.peers, false);
         let mut listening_since = peers.listening_since();
         loop {
-            let _ =
-                tokio::time::timeout(CHECK_INTERVAL, self.inner.membership.unregistered.notified())
-                    .await;
+            let _ = tokio::time::timeout(
+                CHECK_INTERVAL,
+                self.node.inner.membership.unregistered.notified(),
+            )
+            .await;
             // After a pause of the process, buffered messages make the leader seem to be in contact.
             let before = std::mem::replace(&mut listening_since, peers.listening_since());
             let was_paused = before != listening_since;
-            if !self.is_caught_up() {
+            if !self.node.is_caught_up() {
                 // The local metadata replica was replaced, or the directory has gone back.
-                self.register().await;
+                self.node.register().await;
             }
-            if self.is_alive(self.metadata_leader()) && !was_paused {
+            if self.node.is_alive(self.node.metadata_leader()) && !was_paused {
                 // A learner holds no election, so nothing else tells it that its replica is obsolete.
                 if may_have_returned {
                     may_have_returned =
-                        self.recovery().adopt_assigned_metadata_replica().await.is_err();
+                        self.node.recovery().adopt_assigned_metadata_replica().await.is_err();
                 }
                 continue;
             }
             // If this node was replaced meanwhile, the command makes it a member again.
             may_have_returned = true;
-            self.search(0).await;
-            if let Some(outcome) = self.fetch_leader_rejection(&self.node_started_command()).await {
-                return self.fail_rejected(&outcome);
+            self.node.search(0).await;
+            if let Some(outcome) =
+                self.node.fetch_leader_rejection(&self.node.node_started_command()).await
+            {
+                return self.node.fail_rejected(&outcome);
             }
-            if self.was_replaced() {
+            if self.node.was_replaced() {
                 // The next round repeats this.
-                _ = self.recovery().adopt_assigned_metadata_replica().await;
+                _ = self.node.recovery().adopt_assigned_metadata_replica().await;
             }
         }
     }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use highwater_wire::internal::{GetMembersRequest, GetMembersResponse, GroupMember, GroupMembers};
 
+use super::ClusterMembers;
 use crate::cluster::metadata::Metadata;
-use crate::cluster::node::Node;
 use crate::cluster::view::PartitionView;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 use crate::findings::{Severity, format_list};
@@ -96,20 +96,20 @@ pub(crate) fn lost_replica_nodes(metadata: &Metadata, partition: &PartitionView)
     lost.map(|(_, node)| *node).collect()
 }
 
-impl Node {
+impl ClusterMembers<'_> {
     /// Handles `NodeService.GetMembers`: reports the members of the requested Raft groups that this
     /// node leads, and the node's own health.
-    pub async fn led_group_members(&self, request: &GetMembersRequest) -> GetMembersResponse {
+    pub async fn led_group_members(self, request: &GetMembersRequest) -> GetMembersResponse {
         if request.wants_loads {
-            return self.local_loads(request).await;
+            return self.node.placement().local_loads(request).await;
         }
         if request.wants_start_check {
-            let check = self.inner.deps.metrics.findings().check_start();
+            let check = self.node.inner.deps.metrics.findings().check_start();
             // The last result is the best that a slow check can give.
             _ = tokio::time::timeout(START_CHECK_TIMEOUT, check).await;
         }
         let led = request.group_ids.iter().filter_map(|group| {
-            let replica = self.replica(*group).filter(PartitionHandle::is_leader)?;
+            let replica = self.node.replica(*group).filter(PartitionHandle::is_leader)?;
             Some(async move {
                 if request.wants_proof {
                     replica.confirmed_status().await.ok()?;
@@ -118,22 +118,22 @@ impl Node {
             })
         });
         let led: Vec<_> = join_all(led).await.into_iter().flatten().collect();
-        let (metadata, findings) = (self.metadata(), self.own_findings());
+        let (metadata, findings) = (self.node.metadata(), self.node.own_findings());
         let problems = findings.iter().filter(|it| it.severity() == Severity::Problem);
         GetMembersResponse {
             groups: led.iter().map(|leader| self.member_report(leader, &metadata)).collect(),
             metadata_index: metadata.applied_index,
             problems: problems.map(|it| it.text()).collect(),
             findings,
-            is_stopping: self.is_stop_announced(),
-            declines_leadership: self.declines_leadership(),
-            status: request.group_ids.is_empty().then(|| self.own_status()),
+            is_stopping: self.node.is_stop_announced(),
+            declines_leadership: self.node.declines_leadership(),
+            status: request.group_ids.is_empty().then(|| self.node.own_status()),
             ..GetMembersResponse::default()
         }
     }
 
     /// Builds a leader's report on its group's members.
-    fn member_report(&self, leader: &PartitionHandle, metadata: &Metadata) -> GroupMembers {
+    fn member_report(self, leader: &PartitionHandle, metadata: &Metadata) -> GroupMembers {
         let (members, group) = (leader.members(), leader.group());
         let has_all_entries = completeness_check(leader);
         let member = |(&replica, &node): (&u64, &u64)| GroupMember {
@@ -142,8 +142,8 @@ impl Node {
             is_voter: members.voters.contains(&replica),
             is_outgoing: members.outgoing.contains(&replica),
             is_complete: has_all_entries(replica)
-                && self.is_alive(node)
-                && !self.is_disk_stalled(node)
+                && self.node.is_alive(node)
+                && !self.node.is_disk_stalled(node)
                 && !is_lost_or_superseded(metadata, group, replica, node),
         };
         GroupMembers { group_id: group, members: members.nodes.iter().map(member).collect() }
@@ -152,13 +152,17 @@ impl Node {
     /// Returns, for each of `leaders`, the nodes with a voter that is not lost, superseded or on a
     /// stalled disk. With `complete`, only voters known to hold every committed entry are included.
     pub fn usable_voter_nodes(
-        &self,
+        self,
         leaders: &[PartitionHandle],
         complete: bool,
     ) -> Vec<BTreeSet<NodeId>> {
-        let metadata = self.metadata();
-        let stalled: Vec<NodeId> =
-            metadata.nodes.keys().copied().filter(|node| self.is_disk_stalled(*node)).collect();
+        let metadata = self.node.metadata();
+        let stalled: Vec<NodeId> = metadata
+            .nodes
+            .keys()
+            .copied()
+            .filter(|node| self.node.is_disk_stalled(*node))
+            .collect();
         let voters_of = |leader: &PartitionHandle| {
             let (members, group) = (leader.members(), leader.group());
             let has_all_entries = completeness_check(leader);
@@ -177,11 +181,11 @@ impl Node {
     /// Fails with a human-readable reason unless the group would keep a majority of complete, live
     /// replicas without `nodes`.
     pub(crate) async fn check_quorum_without(
-        &self,
+        self,
         group: GroupId,
         nodes: &[NodeId],
     ) -> Result<(), String> {
-        let metadata = self.metadata();
+        let metadata = self.node.metadata();
         let report = self.fetch_members_at_index(group, metadata.applied_index).await?;
         let is_removed = |member: &GroupMember| {
             nodes.contains(&member.node_id)
@@ -191,25 +195,25 @@ impl Node {
     }
 
     /// Whether the group has a leader that a majority of its voters confirms.
-    pub(crate) async fn has_confirmed_leader(&self, group: GroupId) -> bool {
+    pub(crate) async fn has_confirmed_leader(self, group: GroupId) -> bool {
         self.fetch_members(group).await.is_ok()
     }
 
     /// Waits until this node has applied all metadata committed before the call. Returns a
     /// description of any metadata voters that are not in sync. Fails if the leader is unavailable
     /// or this node cannot catch up.
-    pub async fn catch_up_with_metadata(&self) -> Result<Option<String>, String> {
+    pub async fn catch_up_with_metadata(self) -> Result<Option<String>, String> {
         Ok(self.check_metadata_group().await?.shortfall(&[]))
     }
 
     /// Like [`Node::catch_up_with_metadata`], but returns the voters that are behind.
-    pub async fn check_metadata_group(&self) -> Result<MetadataVoters, String> {
+    pub async fn check_metadata_group(self) -> Result<MetadataVoters, String> {
         // The request would only time out.
-        if self.node_statuses().is_silent_to(self.metadata_leader(), self.id()) {
+        if self.node.node_statuses().is_silent_to(self.node.metadata_leader(), self.node.id()) {
             return Err("its leader receives nothing from this node".to_owned());
         }
         let (report, index) = self.fetch_members(METADATA_GROUP).await?;
-        let mut seen = self.inner.metadata.applied.subscribe();
+        let mut seen = self.node.inner.metadata.applied.subscribe();
         let applied = seen.wait_for(|metadata| metadata.applied_index >= index);
         let applied =
             tokio::time::timeout(CATCH_UP_TIMEOUT, applied).await.map(|seen| seen.is_ok());
@@ -217,10 +221,10 @@ impl Node {
             return Err("this node has not caught up with the cluster's metadata".to_owned());
         }
         // A new view wakes all that watch it, and every scrape of the metrics gets here.
-        if self.shared_view().metadata_index < index {
-            self.refresh_view();
+        if self.node.shared_view().metadata_index < index {
+            self.node.refresh_view();
         }
-        let metadata = self.metadata();
+        let metadata = self.node.metadata();
         let target = metadata.metadata_target().voters;
         let mut voters =
             MetadataVoters { count: target.len(), behind: Vec::new(), waiting: Vec::new() };
@@ -239,34 +243,34 @@ impl Node {
 
     /// Returns the nodes that are allowed to rejoin with an empty data directory and have not yet
     /// done so.
-    pub fn awaited_nodes(&self) -> Vec<NodeId> {
-        let metadata = self.metadata();
+    pub fn awaited_nodes(self) -> Vec<NodeId> {
+        let metadata = self.node.metadata();
         metadata.nodes.values().filter(|node| node.awaits_directory).map(|node| node.id).collect()
     }
 
     /// Returns the nodes whose replicas of a partition are lost or superseded.
-    pub fn nodes_with_lost_replicas(&self, partition: &PartitionView) -> Vec<NodeId> {
-        lost_replica_nodes(&self.metadata(), partition)
+    pub fn nodes_with_lost_replicas(self, partition: &PartitionView) -> Vec<NodeId> {
+        lost_replica_nodes(&self.node.metadata(), partition)
     }
 
     /// Fetches the members of `groups` from every live node that leads any of them.
     pub(crate) async fn fetch_member_reports(
-        &self,
+        self,
         groups: Vec<GroupId>,
         timeout: Duration,
     ) -> MemberReports {
-        let view = self.shared_view();
+        let view = self.node.shared_view();
         let request = &GetMembersRequest { group_ids: groups, ..Default::default() };
-        let others = view.nodes.values().filter(|node| node.id != self.id());
-        let requests = others.filter(|node| self.is_alive(node.id)).map(|node| async move {
+        let others = view.nodes.values().filter(|node| node.id != self.node.id());
+        let requests = others.filter(|node| self.node.is_alive(node.id)).map(|node| async move {
             let response =
-                self.inner.deps.calls.get_members(&node.internal_address, request.clone());
+                self.node.inner.deps.calls.get_members(&node.internal_address, request.clone());
             let response = tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok);
             (node.id, response.map(|it| it.groups))
         });
         let (own, responses) = futures::join!(self.led_group_members(request), join_all(requests));
         let mut reports = MemberReports { groups: HashMap::new(), unresponsive: Vec::new() };
-        for (node, response) in responses.into_iter().chain([(self.id(), Some(own.groups))]) {
+        for (node, response) in responses.into_iter().chain([(self.node.id(), Some(own.groups))]) {
             match response {
                 Some(led) => {
                     reports.groups.extend(led.into_iter().map(|group| (group.group_id, group)))
@@ -280,18 +284,18 @@ impl Node {
     /// Fetches a group's members from a leader that has applied the metadata up to `index`. A
     /// lagging leader might still add a superseded replica.
     async fn fetch_members_at_index(
-        &self,
+        self,
         group: GroupId,
         index: u64,
     ) -> Result<GroupMembers, String> {
-        let give_up_at = self.inner.deps.clock.monotonic() + CATCH_UP_TIMEOUT;
+        let give_up_at = self.node.inner.deps.clock.monotonic() + CATCH_UP_TIMEOUT;
         loop {
             let (report, known) = self.fetch_members(group).await?;
             // Older versions report no metadata index.
             if known == 0 || known >= index {
                 return Ok(report);
             }
-            if self.inner.deps.clock.monotonic() >= give_up_at {
+            if self.node.inner.deps.clock.monotonic() >= give_up_at {
                 return Err("its leader has not caught up with the cluster's metadata".to_owned());
             }
             tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
@@ -300,22 +304,22 @@ impl Node {
 
     /// Fetches a group's members and the applied metadata index from its leader, which first
     /// confirms its leadership.
-    async fn fetch_members(&self, group: GroupId) -> Result<(GroupMembers, u64), String> {
+    async fn fetch_members(self, group: GroupId) -> Result<(GroupMembers, u64), String> {
         let no_leader = || "the group has no leader".to_owned();
         let request =
             GetMembersRequest { group_ids: vec![group], wants_proof: true, ..Default::default() };
-        let view = self.shared_view();
+        let view = self.node.shared_view();
         let leader = match group {
-            METADATA_GROUP => self.metadata_leader(),
+            METADATA_GROUP => self.node.metadata_leader(),
             _ => view.leaders.get(&group).map_or(0, |(node, _)| *node),
         };
-        if leader == self.id() {
+        if leader == self.node.id() {
             let report = self.led_group_members(&request).await;
             return single_group_report(report).ok_or_else(no_leader);
         }
-        let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id));
+        let leader = view.nodes.get(&leader).filter(|node| self.node.is_alive(node.id));
         let address = &leader.ok_or_else(no_leader)?.internal_address;
-        let report = self.inner.deps.calls.get_members(address, request).await;
+        let report = self.node.inner.deps.calls.get_members(address, request).await;
         single_group_report(report.map_err(|error| error.to_string())?).ok_or_else(no_leader)
     }
 }

@@ -2,16 +2,16 @@
 
 use highwater_wire::internal::{DescribeQuorumResponse, QuorumReplica};
 
-use crate::cluster::node::Node;
+use super::ClusterMembers;
 use crate::cluster::{METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
 use crate::replica::ReplicaPosition;
 
-impl Node {
+impl ClusterMembers<'_> {
     /// Returns the node that can describe the metadata group: its leader.
-    pub fn quorum_reporter(&self) -> Result<NodeId, BrokerError> {
-        let leader = self.metadata_leader();
-        if leader == 0 || !self.is_alive(leader) {
+    pub fn quorum_reporter(self) -> Result<NodeId, BrokerError> {
+        let leader = self.node.metadata_leader();
+        if leader == 0 || !self.node.is_alive(leader) {
             return Err(BrokerError::NotLeader { leader: None });
         }
         Ok(leader)
@@ -19,19 +19,20 @@ impl Node {
 
     /// Handles `NodeService.DescribeQuorum`. Fails unless this node can confirm that it leads the
     /// metadata group.
-    pub async fn describe_led_quorum(&self) -> Result<DescribeQuorumResponse, BrokerError> {
-        let leader = self.replica(METADATA_GROUP).ok_or(BrokerError::NotLeader { leader: None })?;
+    pub async fn describe_led_quorum(self) -> Result<DescribeQuorumResponse, BrokerError> {
+        let leader =
+            self.node.replica(METADATA_GROUP).ok_or(BrokerError::NotLeader { leader: None })?;
         let progress = leader.confirmed_progress().await?;
-        let (metadata, now_ms) = (self.metadata(), self.inner.deps.clock.wall_ms());
+        let (metadata, now_ms) = (self.node.metadata(), self.node.inner.deps.clock.wall_ms());
         let describe = |position: &ReplicaPosition| {
             let node = metadata.nodes.get(&position.node);
             let directory = node.filter(|node| {
                 node.metadata_replica_id == position.replica && !node.awaits_directory
             });
-            let silence_ms = if position.node == self.id() {
+            let silence_ms = if position.node == self.node.id() {
                 Some(0)
             } else {
-                let silence = self.inner.peers.silence(position.node);
+                let silence = self.node.inner.peers.silence(position.node);
                 silence.and_then(|time| i64::try_from(time.as_millis()).ok())
             };
             let last_seen_ms = silence_ms.map(|silence_ms| now_ms - silence_ms);
@@ -56,7 +57,7 @@ impl Node {
         let mut replicas: Vec<_> = progress.replicas.iter().map(describe).collect();
         replicas.sort_by_key(|replica| replica.node_id);
         Ok(DescribeQuorumResponse {
-            leader_node_id: self.id(),
+            leader_node_id: self.node.id(),
             leader_epoch: progress.term,
             committed_index: progress.committed_index,
             replicas,

@@ -8,11 +8,11 @@ use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::internal::{ReassignPartitions, SetMaintenance};
 use highwater_wire::v1::{self, MoveReason};
 
+use super::Placement;
 use super::moves::{Balancer, Move};
 use super::replication::ReplicaSet;
 use super::report::{BalanceReport, CachedReport};
 use crate::cluster::metadata::balance::is_for_balance;
-use crate::cluster::node::Node;
 use crate::cluster::proposals::commands::command;
 use crate::cluster::{METADATA_GROUP, NodeId, PartitionView};
 use crate::error::BrokerError;
@@ -40,24 +40,25 @@ pub struct PlannedMove {
     pub to: Vec<NodeId>,
 }
 
-impl Node {
+impl Placement<'_> {
     /// Surveys the nodes, and plans as the controller would with balancing on.
-    pub async fn balance_report(&self) -> Result<Arc<BalanceReport>, BrokerError> {
-        self.shared_member_view()?;
-        let state = self.cluster_state();
+    pub async fn balance_report(self) -> Result<Arc<BalanceReport>, BrokerError> {
+        self.node.shared_member_view()?;
+        let state = self.node.cluster_state();
         if 2 * state.nodes.iter().filter(|it| it.is_up()).count() <= state.nodes.len()
-            && !state.is_up(self.metadata_leader())
+            && !state.is_up(self.node.metadata_leader())
         {
             // A plan would take the other nodes for dead, and suggest removing them.
             let mut response = v1::GetBalanceResponse::default();
             response.is_on = state.metadata.balance.is_on;
-            let cause = format!("node {}, which responded, reaches no majority", self.id());
+            let cause = format!("node {}, which responded, reaches no majority", self.node.id());
             let obstacle =
                 Kind::NoMajority.of_cluster(cause).advise("see 'broker-cli cluster health'");
             return Ok(Arc::new(BalanceReport { response, obstacles: vec![obstacle] }));
         }
-        let (clock, mut cache) = (&self.inner.deps.clock, self.inner.balance_report.lock().await);
-        let premises = self.cluster_state().premises();
+        let (clock, mut cache) =
+            (&self.node.inner.deps.clock, self.node.inner.balance_report.lock().await);
+        let premises = self.node.cluster_state().premises();
         let is_usable =
             |it: &&CachedReport| clock.monotonic() < it.until && it.premises == premises;
         if let Some(cached) = cache.as_ref().filter(is_usable) {
@@ -69,7 +70,7 @@ impl Node {
             let started_at = timer.monotonic();
             (Arc::new(state.report()), timer.monotonic() - started_at)
         };
-        let (report, took) = self.run_blocking(make).await;
+        let (report, took) = self.node.run_blocking(make).await;
         let until = clock.monotonic() + took * REUSE_FACTOR;
         let cached = CachedReport { report: Arc::clone(&report), premises, until };
         *cache = (took > CHEAP_REPORT).then_some(cached);
@@ -79,12 +80,12 @@ impl Node {
     /// Plans moves that balance replicas and preferred leaders, and starts them if `execute` is
     /// set. Returns the plan and the number of moves started. Skips partitions that are already
     /// being reassigned.
-    pub async fn rebalance(&self, execute: bool) -> Result<(Vec<PlannedMove>, usize), BrokerError> {
-        self.shared_member_view()?;
+    pub async fn rebalance(self, execute: bool) -> Result<(Vec<PlannedMove>, usize), BrokerError> {
+        self.node.shared_member_view()?;
         let state = self.survey_all_nodes(Vec::new()).await?;
         let metadata = Arc::clone(&state.metadata);
         let plan = move || state.plan(&BTreeSet::new(), Some(Balancer::Operator)).moves;
-        let moves = self.run_blocking(plan).await;
+        let moves = self.node.run_blocking(plan).await;
         let count = if execute { MOVES_PER_CALL_MAX } else { 0 };
         let started = self.start_moves(&moves[..moves.len().min(count)]).await?;
         let planned = moves.into_iter().filter_map(|Move { group, from, to, .. }| {
@@ -96,16 +97,16 @@ impl Node {
 
     /// Commits moves, and returns how many have started. The others' partitions have been
     /// reassigned or deleted since they were planned.
-    pub(crate) async fn start_moves(&self, moves: &[Move]) -> Result<usize, BrokerError> {
+    pub(crate) async fn start_moves(self, moves: &[Move]) -> Result<usize, BrokerError> {
         if moves.is_empty() {
             return Ok(0);
         }
         let change = ReassignPartitions { moves: moves.iter().map(Move::to_command).collect() };
-        match self.propose_command(command(Command::ReassignPartitions(change))).await {
+        match self.node.propose_command(command(Command::ReassignPartitions(change))).await {
             Ok(_) | Err(BrokerError::InvalidArgument { .. }) => {}
             Err(error) => return Err(error),
         }
-        let metadata = self.metadata();
+        let metadata = self.node.metadata();
         let has_started = |it: &&Move| {
             let partition = metadata.topics.partition(it.group);
             partition.is_some_and(|now| now.target_nodes().eq(it.to.iter().copied()))
@@ -115,10 +116,10 @@ impl Node {
 
     /// Returns the partitions that are moving for balance, or to a user's nodes, to where they were.
     /// That is safe at any stage, because it is a move like any other.
-    pub async fn cancel_moves(&self) -> Result<v1::CancelMovesResponse, BrokerError> {
-        self.shared_member_view()?;
-        self.confirm_metadata().await?;
-        let state = self.cluster_state();
+    pub async fn cancel_moves(self) -> Result<v1::CancelMovesResponse, BrokerError> {
+        self.node.shared_member_view()?;
+        self.node.confirm_metadata().await?;
+        let state = self.node.cluster_state();
         let is_optional = |partition: &PartitionView| match state
             .metadata
             .balance
@@ -152,34 +153,35 @@ impl Node {
     }
 
     /// Turns automatic balancing and the replacement of dead nodes on or off.
-    pub async fn set_balancing(&self, is_on: bool) -> Result<(), BrokerError> {
-        self.shared_member_view()?;
-        self.propose_command(command(Command::SetBalancing(is_on))).await.map(drop)
+    pub async fn set_balancing(self, is_on: bool) -> Result<(), BrokerError> {
+        self.node.shared_member_view()?;
+        self.node.propose_command(command(Command::SetBalancing(is_on))).await.map(drop)
     }
 
     /// Starts a node's maintenance, or ends it with a `duration_ms` of 0. Returns when it ends.
     pub async fn set_maintenance(
-        &self,
+        self,
         node_id: NodeId,
         duration_ms: u64,
     ) -> Result<Option<i64>, BrokerError> {
-        self.shared_member_view()?;
+        self.node.shared_member_view()?;
         if Duration::from_millis(duration_ms) > MAINTENANCE_MAX {
             let why = "a maintenance lasts at most 30 days".to_owned();
             return Err(BrokerError::InvalidArgument { field: "duration_ms".into(), why });
         }
-        self.propose_command(command(Command::SetMaintenance(SetMaintenance {
-            node_id,
-            duration_ms,
-        })))
-        .await?;
-        Ok(self.metadata().balance.maintenance_until_ms(node_id, i64::MIN))
+        self.node
+            .propose_command(command(Command::SetMaintenance(SetMaintenance {
+                node_id,
+                duration_ms,
+            })))
+            .await?;
+        Ok(self.node.metadata().balance.maintenance_until_ms(node_id, i64::MIN))
     }
 
     /// Returns each node's vote, disk and maintenance.
-    pub fn node_conditions(&self) -> Vec<v1::NodeCondition> {
-        let state = self.cluster_state();
-        let members = self.replica(METADATA_GROUP).map(|it| it.members()).unwrap_or_default();
+    pub fn node_conditions(self) -> Vec<v1::NodeCondition> {
+        let state = self.node.cluster_state();
+        let members = self.node.replica(METADATA_GROUP).map(|it| it.members()).unwrap_or_default();
         let voters: BTreeSet<&NodeId> = members
             .voters
             .union(&members.outgoing)
@@ -191,7 +193,7 @@ impl Node {
             condition.is_voter = voters.contains(&node.id);
             condition.disk_free_bytes = node.disk.map(|disk| disk.free_bytes);
             condition.disk_capacity_bytes = node.disk.map(|disk| disk.capacity_bytes);
-            condition.is_disk_stalled = node.is_up() && self.is_disk_stalled(node.id);
+            condition.is_disk_stalled = node.is_up() && self.node.is_disk_stalled(node.id);
             condition.drained_until_ms =
                 state.metadata.balance.maintenance_until_ms(node.id, state.now_ms);
             condition

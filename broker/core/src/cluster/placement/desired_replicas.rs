@@ -8,8 +8,9 @@
 
 use highwater_wire::internal::ReassignPartition;
 
+use super::Placement;
 use crate::cluster::metadata::Metadata;
-use crate::cluster::node::{DefaultReplicas, Node};
+use crate::cluster::node::DefaultReplicas;
 use crate::cluster::view::{PartitionView, TopicView};
 use crate::internal_topics::{INTERNAL_TOPICS, is_internal};
 
@@ -125,10 +126,10 @@ impl Metadata {
     }
 }
 
-impl Node {
+impl Placement<'_> {
     /// Returns the topics with replicas that are not assigned to a node yet, sorted by name.
-    pub fn topics_missing_replicas(&self) -> Vec<TopicShortfall> {
-        self.metadata().topic_shortfalls(self.inner.default_replicas)
+    pub fn topics_missing_replicas(self) -> Vec<TopicShortfall> {
+        self.node.metadata().topic_shortfalls(self.node.inner.default_replicas)
     }
 }
 

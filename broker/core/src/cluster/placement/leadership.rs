@@ -9,8 +9,8 @@ use futures::future::join_all;
 use futures::{StreamExt, stream};
 
 use super::ClusterState;
+use super::Placement;
 use crate::cluster::metadata::Metadata;
-use crate::cluster::node::Node;
 use crate::cluster::planner::Unfit;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
 
@@ -101,38 +101,42 @@ impl ClusterState {
     }
 }
 
-impl Node {
+impl Placement<'_> {
     /// Returns why this node should lead nothing, if it should not.
-    pub(crate) fn cannot_lead(&self) -> Option<Abdication> {
-        let metadata = self.metadata();
-        if self.is_disk_stalled(self.id()) {
+    pub(crate) fn cannot_lead(self) -> Option<Abdication> {
+        let metadata = self.node.metadata();
+        if self.node.is_disk_stalled(self.node.id()) {
             Some(Abdication::StalledDisk)
-        } else if self.is_disk_full() {
+        } else if self.node.is_disk_full() {
             Some(Abdication::FullDisk)
-        } else if self.unconfirmed_reason().is_some() || self.exposure().is_some() {
+        } else if self.node.unconfirmed_reason().is_some() || self.node.exposure().is_some() {
             Some(Abdication::RejectsClients)
-        } else if self.is_in_maintenance(self.id()) {
+        } else if self.is_in_maintenance(self.node.id()) {
             Some(Abdication::Maintenance)
         } else {
-            metadata.nodes.get(&self.id()).filter(|it| it.is_draining).map(|_| Abdication::Removal)
+            metadata
+                .nodes
+                .get(&self.node.id())
+                .filter(|it| it.is_draining)
+                .map(|_| Abdication::Removal)
         }
     }
 
-    fn is_in_maintenance(&self, node: NodeId) -> bool {
-        let now_ms = self.inner.deps.clock.wall_ms();
-        self.metadata().balance.maintenance_until_ms(node, now_ms).is_some()
+    fn is_in_maintenance(self, node: NodeId) -> bool {
+        let now_ms = self.node.inner.deps.clock.wall_ms();
+        self.node.metadata().balance.maintenance_until_ms(node, now_ms).is_some()
     }
 
     /// Periodically transfers leadership to the preferred leaders, until the node stops.
     pub(crate) async fn leader_balance_loop(self) {
-        let interval = match self.inner.config.leader_balance_ms {
+        let interval = match self.node.inner.config.leader_balance_ms {
             0 => return,
             ms => Duration::from_millis(ms),
         };
         let (mut delay, mut drained) = (interval, BTreeSet::new());
         loop {
             tokio::select! {
-                () = self.inner.cancel.cancelled() => return,
+                () = self.node.inner.cancel.cancelled() => return,
                 // The node may still be starting or catching up, so the attempts back off.
                 () = self.end_of_maintenance(&mut drained) => delay = MAINTENANCE_INTERVAL.min(interval),
                 () = tokio::time::sleep(delay) => {
@@ -144,9 +148,9 @@ impl Node {
     }
 
     /// Keeps `drained` current, and returns once a node has left it.
-    async fn end_of_maintenance(&self, drained: &mut BTreeSet<NodeId>) {
+    async fn end_of_maintenance(self, drained: &mut BTreeSet<NodeId>) {
         loop {
-            let metadata = self.metadata();
+            let metadata = self.node.metadata();
             let now = metadata.nodes.keys().copied().filter(|node| self.is_in_maintenance(*node));
             if !std::mem::replace(drained, now.collect()).is_subset(drained) {
                 return;
@@ -155,18 +159,18 @@ impl Node {
         }
     }
 
-    async fn transfer_to_preferred_leaders(&self) {
-        let (mut declining, state) = (BTreeSet::new(), self.cluster_state());
-        for (group, preferred) in preferred_elsewhere(&self.metadata(), self.id()) {
-            let Some(replica) = self.engine().get(group) else { continue };
+    async fn transfer_to_preferred_leaders(self) {
+        let (mut declining, state) = (BTreeSet::new(), self.node.cluster_state());
+        for (group, preferred) in preferred_elsewhere(&self.node.metadata(), self.node.id()) {
+            let Some(replica) = self.node.engine().get(group) else { continue };
             if !replica.is_leader()
                 || declining.contains(&preferred)
-                || !state.is_as_fit_to_lead(preferred, self.id(), group)
+                || !state.is_as_fit_to_lead(preferred, self.node.id(), group)
                 || !replica.status().in_sync.contains(&preferred)
             {
                 continue;
             }
-            if !self.accepts_leadership(preferred).await {
+            if !self.node.accepts_leadership(preferred).await {
                 declining.insert(preferred);
                 continue;
             }
@@ -174,7 +178,7 @@ impl Node {
                 tracing::debug!(group, %error, "cannot transfer leadership to the preferred leader");
             }
             tokio::select! {
-                () = self.inner.cancel.cancelled() => return,
+                () = self.node.inner.cancel.cancelled() => return,
                 () = tokio::time::sleep(TRANSFER_INTERVAL) => {}
             }
         }
@@ -185,20 +189,21 @@ impl Node {
         let work = async {
             loop {
                 tokio::time::sleep(ABDICATION_INTERVAL).await;
-                let state = self.cluster_state();
-                if let Some(reason) = self.cannot_lead().or(state.unfit_abdication(self.id())) {
+                let state = self.node.cluster_state();
+                if let Some(reason) = self.cannot_lead().or(state.unfit_abdication(self.node.id()))
+                {
                     self.abdicate(&state, reason).await;
                 }
             }
         };
         tokio::select! {
             () = work => {}
-            () = self.inner.cancel.cancelled() => {}
+            () = self.node.inner.cancel.cancelled() => {}
         }
     }
 
-    async fn abdicate(&self, state: &ClusterState, reason: Abdication) {
-        let (mut led, own) = (self.engine().all(), (self.id(), reason));
+    async fn abdicate(self, state: &ClusterState, reason: Abdication) {
+        let (mut led, own) = (self.node.engine().all(), (self.node.id(), reason));
         led.retain(|(group, replica)| {
             // No client needs to reach the metadata leader.
             replica.is_leader()
@@ -210,13 +215,13 @@ impl Node {
             return;
         }
         let mut requests = Vec::new();
-        for node in self.shared_view().nodes.values().map(|node| node.id) {
-            requests.push(async move { self.accepts_leadership(node).await.then_some(node) });
+        for node in self.node.shared_view().nodes.values().map(|node| node.id) {
+            requests.push(async move { self.node.accepts_leadership(node).await.then_some(node) });
         }
         let accepting: BTreeSet<NodeId> = join_all(requests).await.into_iter().flatten().collect();
-        let others = state.nodes.iter().filter(|it| it.id != self.id());
-        let following =
-            others.filter(|it| (it.is_in_maintenance || it.is_leaving) && self.can_store(it.id));
+        let others = state.nodes.iter().filter(|it| it.id != self.node.id());
+        let following = others
+            .filter(|it| (it.is_in_maintenance || it.is_leaving) && self.node.can_store(it.id));
         let following: BTreeSet<NodeId> = following.map(|it| it.id).collect();
         let mut transfers = Vec::new();
         for (turn, (group, replica)) in led.into_iter().enumerate() {

@@ -13,10 +13,10 @@ use highwater_wire::internal::{FinishReassignment, ReassignPartition};
 use highwater_wire::v1::MoveReason;
 use tokio::sync::Semaphore;
 
+use super::Placement;
 use super::moves::cause;
 use super::stalls::Mark;
 use super::{ClusterState, desired_replicas};
-use crate::cluster::node::Node;
 use crate::cluster::planner::{Purpose, Unfit};
 use crate::cluster::proposals::commands::command;
 use crate::cluster::{GroupId, NodeId, PartitionView, ReplicaId};
@@ -42,22 +42,22 @@ struct Slots {
     background: Semaphore,
 }
 
-impl Node {
+impl Placement<'_> {
     /// Executes reassignments until the node stops.
     pub(crate) async fn move_loop(self) {
         // Bound the network and disk load. A repair never waits for a move that only balances.
-        let moves_max = usize::try_from(self.inner.config.moves_max).unwrap_or(1);
+        let moves_max = usize::try_from(self.node.inner.config.moves_max).unwrap_or(1);
         let slots =
             Slots { awaited: Semaphore::new(moves_max), background: Semaphore::new(moves_max) };
         let mut in_progress = BTreeSet::new();
         let mut moves = FuturesUnordered::new();
         loop {
             tokio::select! {
-                () = self.inner.cancel.cancelled() => return,
+                () = self.node.inner.cancel.cancelled() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {
                     let mut groups = self.led_groups_being_reassigned();
                     groups.sort_unstable();
-                    self.inner.moves.keep(&groups);
+                    self.node.inner.moves.keep(&groups);
                     for group in groups {
                         if in_progress.insert(group) {
                             moves.push(self.move_while_leading(group, &slots));
@@ -72,27 +72,27 @@ impl Node {
     }
 
     /// Returns the groups that this node leads and that are being reassigned.
-    fn led_groups_being_reassigned(&self) -> Vec<GroupId> {
-        let metadata = self.metadata();
-        let leads = |group: &GroupId| self.engine().get(*group).is_some_and(|r| r.is_leader());
+    fn led_groups_being_reassigned(self) -> Vec<GroupId> {
+        let metadata = self.node.metadata();
+        let leads = |group: &GroupId| self.node.engine().get(*group).is_some_and(|r| r.is_leader());
         metadata.topics.moving().filter(leads).collect()
     }
 
-    async fn move_while_leading(&self, group: GroupId, slots: &Slots) -> GroupId {
+    async fn move_while_leading(self, group: GroupId, slots: &Slots) -> GroupId {
         // A repair may take over a move that is still waiting for its slot.
         let becomes_awaited = async {
-            while self.metadata().balance.cause(group).is_background {
+            while self.node.metadata().balance.cause(group).is_background {
                 tokio::time::sleep(CAUSE_INTERVAL).await;
             }
             slots.awaited.acquire().await
         };
-        let is_background = self.metadata().balance.cause(group).is_background;
+        let is_background = self.node.metadata().balance.cause(group).is_background;
         let slot = tokio::select! {
             slot = slots.background.acquire(), if is_background => slot,
             slot = becomes_awaited => slot,
         };
         let mut slot = slot.ok();
-        let (clock, watches) = (&self.inner.deps.clock, &self.inner.moves);
+        let (clock, watches) = (&self.node.inner.deps.clock, &self.node.inner.moves);
         let mut observe_at = clock.monotonic() + OBSERVE_INTERVAL;
         let mut interval = STEP_INTERVAL_MIN;
         loop {
@@ -117,7 +117,7 @@ impl Node {
             interval = POLL_INTERVAL.min(interval + interval / 4);
             if clock.monotonic() >= observe_at {
                 observe_at = clock.monotonic() + OBSERVE_INTERVAL;
-                if self.inner.shaper.holds_new_entries(group) {
+                if self.node.inner.shaper.holds_new_entries(group) {
                     watches.record_wait(group, clock.monotonic());
                 }
                 // A stalled move lets the next one have its slot.
@@ -129,8 +129,8 @@ impl Node {
     }
 
     /// Whether a move's target has a replica that does not vote yet.
-    fn has_data_to_copy(&self, group: GroupId) -> bool {
-        let (metadata, Some(replica)) = (self.metadata(), self.replica(group)) else {
+    fn has_data_to_copy(self, group: GroupId) -> bool {
+        let (metadata, Some(replica)) = (self.node.metadata(), self.node.replica(group)) else {
             return false;
         };
         let voters = &replica.members().voters;
@@ -139,9 +139,9 @@ impl Node {
     }
 
     /// Returns the move's target, and how far the replicas are that do not vote yet.
-    async fn move_mark(&self, group: GroupId) -> Mark {
-        let target = self.metadata().topics.partition(group).map_or(0, |it| it.reassignments);
-        let progress = async { self.replica(group)?.confirmed_progress().await.ok() };
+    async fn move_mark(self, group: GroupId) -> Mark {
+        let target = self.node.metadata().topics.partition(group).map_or(0, |it| it.reassignments);
+        let progress = async { self.node.replica(group)?.confirmed_progress().await.ok() };
         let progress = tokio::time::timeout(OBSERVE_INTERVAL, progress).await.ok().flatten();
         let replicas = progress.into_iter().flat_map(|it| it.replicas);
         (target, replicas.map(|it| (it.replica, it.last_index.filter(|_| !it.is_voter))).collect())
@@ -149,22 +149,22 @@ impl Node {
 
     /// Takes one step of a reassignment. Returns false to free its concurrency slot, if this node
     /// has nothing left to do or the move must wait for a node that can store nothing.
-    async fn move_one_step(&self, group: GroupId) -> Result<bool, BrokerError> {
-        if self.has_abandoned_metadata() {
+    async fn move_one_step(self, group: GroupId) -> Result<bool, BrokerError> {
+        if self.node.has_abandoned_metadata() {
             return Ok(false);
         }
-        let metadata = self.metadata();
+        let metadata = self.node.metadata();
         let Some(partition) = metadata.topics.partition(group).filter(|p| !p.target.is_empty())
         else {
             return Ok(false);
         };
-        let Some(replica) = self.engine().get(group).filter(|r| r.is_leader()) else {
+        let Some(replica) = self.node.engine().get(group).filter(|r| r.is_leader()) else {
             return Ok(false);
         };
         let target: BTreeMap<u64, u64> = partition.target.iter().copied().collect();
         let step = replica.step_towards(&target, &BTreeMap::new());
         let members = replica.members();
-        let is_up = |id| members.nodes.get(&id).is_some_and(|on| self.can_store(*on));
+        let is_up = |id| members.nodes.get(&id).is_some_and(|on| self.node.can_store(*on));
         match next_action(step, is_up) {
             MoveAction::Wait => {}
             MoveAction::Yield => return Ok(false),
@@ -179,11 +179,15 @@ impl Node {
                 }
                 let finish =
                     FinishReassignment { group_id: group, reassignments: partition.reassignments };
-                self.propose_command(command(Command::FinishReassignment(finish))).await?;
+                self.node.propose_command(command(Command::FinishReassignment(finish))).await?;
                 tracing::info!(group, "partition reassignment finished");
                 if let Some((_, preferred)) = partition.target.first()
-                    && self.cluster_state().may_lead_after_move(*preferred, self.id(), group)
-                    && self.accepts_leadership(*preferred).await
+                    && self.node.cluster_state().may_lead_after_move(
+                        *preferred,
+                        self.node.id(),
+                        group,
+                    )
+                    && self.node.accepts_leadership(*preferred).await
                 {
                     // Leader balancing retries if this fails.
                     let _ = replica.transfer_leadership(*preferred).await;
@@ -196,7 +200,7 @@ impl Node {
 
     /// Executes a configuration step on a group that this node leads.
     pub(crate) async fn execute_step(
-        &self,
+        self,
         group: GroupId,
         replica: &PartitionHandle,
         step: Step,
@@ -216,27 +220,27 @@ impl Node {
     /// nodes. Replicas on the nodes in `replace` have lost their data and are replaced. Returns
     /// once the target is committed, before data has moved.
     pub async fn reassign_partition(
-        &self,
+        self,
         topic: &str,
         partition: u32,
         nodes: Vec<NodeId>,
         replace: Vec<NodeId>,
     ) -> Result<(), BrokerError> {
         let reassign = self.reassignment_command(topic, partition, nodes, replace).await?;
-        self.propose_command(command(reassign)).await.map(drop)
+        self.node.propose_command(command(reassign)).await.map(drop)
     }
 
     /// Returns what [`Self::reassign_partition`] proposes, after its checks.
     pub async fn reassignment_command(
-        &self,
+        self,
         topic: &str,
         partition: u32,
         nodes: Vec<NodeId>,
         replace: Vec<NodeId>,
     ) -> Result<Command, BrokerError> {
-        let view = self.shared_member_view()?;
+        let view = self.node.shared_member_view()?;
         let Some(found) = view.topics.get(topic) else {
-            return Err(self.unknown_topic(topic));
+            return Err(self.node.unknown_topic(topic));
         };
         let partition_view =
             usize::try_from(partition).ok().and_then(|at| found.partitions.get(at));
@@ -268,7 +272,7 @@ impl Node {
         self.check_destination(&holders, &nodes, &replace)?;
         self.check_room(partition_view, &nodes).await?;
         self.check_room_in_place(partition_view, &replace).await?;
-        let since = self.inner.deps.clock.monotonic();
+        let since = self.node.inner.deps.clock.monotonic();
         if !replace.is_empty()
             && let Err(why) =
                 self.check_quorum_with_retries(partition_view.group, &replace, since).await
@@ -296,21 +300,22 @@ impl Node {
     /// and just after a group is created. Only nodes that have sent a message `since` that monotonic
     /// time count, because one that has just died still passes for alive.
     pub(crate) async fn check_quorum_with_retries(
-        &self,
+        self,
         group: GroupId,
         replace: &[NodeId],
         since: Duration,
     ) -> Result<(), String> {
-        let clock = &self.inner.deps.clock;
+        let clock = &self.node.inner.deps.clock;
         let until = clock.monotonic() + QUORUM_CHECK_TIMEOUT;
         loop {
-            let (view, waited) = (self.shared_view(), clock.monotonic().saturating_sub(since));
-            let is_silent =
-                |it: &NodeId| *it != self.id() && !self.inner.peers.was_seen_within(*it, waited);
+            let (view, waited) = (self.node.shared_view(), clock.monotonic().saturating_sub(since));
+            let is_silent = |it: &NodeId| {
+                *it != self.node.id() && !self.node.inner.peers.was_seen_within(*it, waited)
+            };
             let without = Vec::from_iter(
                 view.nodes.keys().copied().filter(is_silent).chain(replace.iter().copied()),
             );
-            let checked = self.check_quorum_without(group, &without).await;
+            let checked = self.node.members().check_quorum_without(group, &without).await;
             if checked.is_ok() || clock.monotonic() >= until {
                 return checked;
             }
@@ -320,15 +325,15 @@ impl Node {
 
     /// Rejects a target that puts a new replica on a dead node, or has no live majority.
     fn check_destination(
-        &self,
+        self,
         holders: &[NodeId],
         nodes: &[NodeId],
         replace: &[NodeId],
     ) -> Result<(), BrokerError> {
-        let view = self.shared_view();
+        let view = self.node.shared_view();
         let reject =
             |why: String| Err(BrokerError::InvalidArgument { field: "node_ids".into(), why });
-        let is_dead = |node: &NodeId| view.nodes.contains_key(node) && !self.is_alive(*node);
+        let is_dead = |node: &NodeId| view.nodes.contains_key(node) && !self.node.is_alive(*node);
         let is_new = |node: &&NodeId| !holders.contains(node) || replace.contains(node);
         let dead: Vec<NodeId> = nodes.iter().filter(is_new).copied().filter(is_dead).collect();
         if !dead.is_empty() {
@@ -352,11 +357,12 @@ impl Node {
 
     /// Rejects new replicas on live nodes that lack the disk space or the files for them.
     pub(super) async fn check_room(
-        &self,
+        self,
         partition: &PartitionView,
         nodes: &[NodeId],
     ) -> Result<(), BrokerError> {
-        let is_new = |node: &NodeId| partition.assigned_to(*node).is_none() && self.is_alive(*node);
+        let is_new =
+            |node: &NodeId| partition.assigned_to(*node).is_none() && self.node.is_alive(*node);
         let new: Vec<NodeId> = nodes.iter().copied().filter(is_new).collect();
         if new.is_empty() {
             return Ok(());
@@ -364,7 +370,7 @@ impl Node {
         let state = self.survey_all_nodes(vec![partition.group]).await?;
         // Without a leader nothing is copied, and a move may be the way to a recovery.
         if !state.loads.is_reported(partition.group)
-            && self.has_confirmed_leader(partition.group).await
+            && self.node.members().has_confirmed_leader(partition.group).await
         {
             return Err(BrokerError::NotReady {
                 why: "the partition's size is not known yet".into(),
@@ -379,7 +385,7 @@ impl Node {
     /// Rejects replacements that do not fit beside the old replicas, which are set aside. A node
     /// that does not respond is not held up, because it may be repairing itself.
     async fn check_room_in_place(
-        &self,
+        self,
         partition: &PartitionView,
         nodes: &[NodeId],
     ) -> Result<(), BrokerError> {

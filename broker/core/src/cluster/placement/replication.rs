@@ -8,10 +8,10 @@ use highwater_wire::internal::ReassignPartition;
 use highwater_wire::internal::metadata_command::Command;
 use highwater_wire::v1::MoveReason;
 
+use super::Placement;
 use super::moves::cause;
 use super::{ClusterState, desired_replicas};
 use crate::cluster::NodeId;
-use crate::cluster::node::Node;
 use crate::cluster::proposals::commands::command;
 use crate::cluster::topic_config;
 use crate::cluster::view::{PartitionView, TopicView};
@@ -68,12 +68,14 @@ pub enum ReassignError {
     Broker(#[from] BrokerError),
 }
 
-impl Node {
+impl Placement<'_> {
     /// Returns the number of replicas to place for a Kafka client. Two replicas survive the loss of
     /// a node in Kafka; in Raft that takes three. `is_exact` is `kafka.exact_replicas`.
-    pub fn replicas_for_kafka(&self, requested: usize, is_exact: bool) -> usize {
+    pub fn replicas_for_kafka(self, requested: usize, is_exact: bool) -> usize {
         match requested {
-            2 if !is_exact && self.metadata().active_nodes().count() >= FAULT_TOLERANT_REPLICAS => {
+            2 if !is_exact
+                && self.node.metadata().active_nodes().count() >= FAULT_TOLERANT_REPLICAS =>
+            {
                 FAULT_TOLERANT_REPLICAS
             }
             _ => requested,
@@ -83,7 +85,7 @@ impl Node {
     /// Reassigns a partition for a Kafka client. As in Kafka, a new replica may be on a node that
     /// is down; the move then waits for it.
     pub async fn assign_partition(
-        &self,
+        self,
         topic: &TopicView,
         partition: &PartitionView,
         mut target: Vec<NodeId>,
@@ -98,7 +100,7 @@ impl Node {
         }
         let count = if may_change_factor { to } else { from };
         topic_config::check_replicas(&topic.config, u32::try_from(count).unwrap_or(u32::MAX))?;
-        let state = self.cluster_state();
+        let state = self.node.cluster_state();
         // To fill up, keep a replica rather than copy the partition to yet another node.
         let is_usable = |node| state.node(node).is_some_and(|it| it.is_up() && !it.is_leaving);
         let is_spare = |node: &NodeId| is_usable(*node) && !target.contains(node);
@@ -120,11 +122,11 @@ impl Node {
     }
 
     /// Checks that `nodes` can hold the replicas of one partition.
-    pub fn check_assignment(&self, nodes: &[NodeId]) -> Result<(), String> {
+    pub fn check_assignment(self, nodes: &[NodeId]) -> Result<(), String> {
         if nodes.is_empty() {
             return Err("a partition needs at least one replica".to_owned());
         }
-        let metadata = self.metadata();
+        let metadata = self.node.metadata();
         for (at, node) in nodes.iter().enumerate() {
             let problem = match metadata.nodes.get(node) {
                 None => return Err(metadata.non_member_message(*node)),
@@ -138,10 +140,7 @@ impl Node {
     }
 
     /// Returns a partition to the nodes that it had before its reassignment.
-    pub async fn cancel_reassignment(
-        &self,
-        partition: &PartitionView,
-    ) -> Result<(), ReassignError> {
+    pub async fn cancel_reassignment(self, partition: &PartitionView) -> Result<(), ReassignError> {
         if !ReplicaSet::of(partition).is_changing() {
             return Err(ReassignError::NotInProgress);
         }
@@ -153,12 +152,12 @@ impl Node {
     /// Gives every partition of a topic `factor` replicas, and returns how many partitions that
     /// changes. Returns once the targets are committed, before data has moved.
     pub async fn set_replication_factor(
-        &self,
+        self,
         name: &str,
         factor: u32,
         validate_only: bool,
     ) -> Result<usize, BrokerError> {
-        let topic = self.topic(name, "")?;
+        let topic = self.node.topic(name, "")?;
         let state =
             self.survey_all_nodes(topic.partitions.iter().map(|it| it.group).collect()).await?;
         let mut changes =
@@ -168,8 +167,8 @@ impl Node {
         if validate_only {
             return Ok(count);
         }
-        if self.feature_level() >= feature_level::DEFAULT_REPLICAS && !is_internal(name) {
-            self.propose_command(command(Command::ConfirmReplicas(name.to_owned()))).await?;
+        if self.node.feature_level() >= feature_level::DEFAULT_REPLICAS && !is_internal(name) {
+            self.node.propose_command(command(Command::ConfirmReplicas(name.to_owned()))).await?;
         }
         // A topic reports the factor of its first partition. Changing that one last keeps an
         // interrupted change visible.
@@ -189,7 +188,7 @@ impl Node {
 
     /// Returns the new target of each partition that has, or awaits, another number of replicas.
     pub(in crate::cluster) fn plan_replication_factor<'a>(
-        &self,
+        self,
         state: &ClusterState,
         partitions: &'a [PartitionView],
         factor: u32,
@@ -197,8 +196,8 @@ impl Node {
         if factor == 0 {
             return Err(Argument::ReplicationFactor.error("a partition needs at least one replica"));
         }
-        let factor = self.check_replication_factor(factor)?;
-        let (metadata, states) = (&state.metadata, self.replica_states());
+        let factor = self.node.check_replication_factor(factor)?;
+        let (metadata, states) = (&state.metadata, self.node.replica_states());
         let mut layout = state.layout_of(partitions);
         let mut changes = Vec::new();
         let differs = |partition: &PartitionView| {
@@ -229,7 +228,7 @@ impl Node {
 
     /// Commits a new target. Fails if the partition has been reassigned since it was read.
     async fn set_target(
-        &self,
+        self,
         partition: &PartitionView,
         node_ids: Vec<NodeId>,
         desired_replicas: u32,
@@ -243,7 +242,7 @@ impl Node {
             desired_replicas,
             cause: Some(cause(reason)),
         };
-        self.propose_command(command(Command::ReassignPartition(reassign))).await.map(drop)
+        self.node.propose_command(command(Command::ReassignPartition(reassign))).await.map(drop)
     }
 }
 

@@ -20,8 +20,8 @@ use self::rates::Side;
 pub use self::rates::{RATE_KEYS, ReplicationRates};
 pub(crate) use self::shaper::Shaper;
 use self::shaper::{Limit, ShapingPlan};
+use super::Placement;
 use crate::cluster::metadata::Metadata;
-use crate::cluster::node::Node;
 use crate::cluster::proposals::commands::command;
 use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
@@ -33,31 +33,31 @@ const PLAN_INTERVAL_MIN: Duration = Duration::from_millis(25);
 /// With many moves, a new one waits for a slot anyway, so plans can be rarer.
 const PLAN_INTERVAL_PER_MOVE: Duration = Duration::from_millis(1);
 
-impl Node {
+impl Placement<'_> {
     /// Returns the rates of all nodes.
-    pub fn replication_rates(&self) -> ReplicationRates {
-        self.metadata().replication_rates.clone()
+    pub fn replication_rates(self) -> ReplicationRates {
+        self.node.metadata().replication_rates.clone()
     }
 
     /// Changes the rates of a node, or the defaults of all nodes.
     pub async fn set_replication_rates(
-        &self,
+        self,
         change: SetReplicationRates,
     ) -> Result<(), BrokerError> {
-        self.propose_command(command(Command::SetReplicationRates(change))).await.map(drop)
+        self.node.propose_command(command(Command::SetReplicationRates(change))).await.map(drop)
     }
 
     /// Releases throttled messages until the node stops.
     pub(crate) async fn throttle_loop(self) {
-        let mut changes = self.inner.metadata.applied.subscribe();
+        let mut changes = self.node.inner.metadata.applied.subscribe();
         loop {
             let metadata = changes.borrow_and_update().clone();
             let plan = self.shaping_plan(&metadata);
-            let now = self.inner.deps.clock.monotonic();
-            self.inner.shaper.release(plan, now, |node, message| {
+            let now = self.node.inner.deps.clock.monotonic();
+            self.node.inner.shaper.release(plan, now, |node, message| {
                 let batch = PeerBatch { messages: vec![message], ..PeerBatch::default() };
                 // Raft detects a lost message, and sends its entries again.
-                self.inner.deps.streams.send(node, batch);
+                self.node.inner.deps.streams.send(node, batch);
             });
             let moves = u32::try_from(metadata.topics.moving().count()).unwrap_or(u32::MAX);
             let pause = (PLAN_INTERVAL_PER_MOVE * moves).clamp(PLAN_INTERVAL_MIN, RELEASE_INTERVAL);
@@ -67,23 +67,23 @@ impl Node {
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(RELEASE_INTERVAL - pause), if moves > 0 => {}
-                () = self.inner.cancel.cancelled() => return,
+                () = self.node.inner.cancel.cancelled() => return,
             }
         }
     }
 
     /// Returns the limits on what this node sends. It includes partitions that the node only
     /// follows, so that the limits already apply when it wins an election.
-    fn shaping_plan(&self, metadata: &Metadata) -> ShapingPlan {
+    fn shaping_plan(self, metadata: &Metadata) -> ShapingPlan {
         let mut plan = ShapingPlan::default();
-        let view = self.shared_view();
+        let view = self.node.shared_view();
         // The rate of each receiving node, and the leaders that share it.
         let mut receivers: BTreeMap<NodeId, (u64, BTreeSet<NodeId>)> = BTreeMap::new();
         for group in metadata.topics.moving() {
             let Some(partition) = metadata.topics.partition(group) else { continue };
-            let local = self.engine().get(group);
+            let local = self.node.engine().get(group);
             let members = local.as_ref().map(|replica| replica.members());
-            let leader_rate = self.rate(metadata, Side::Leader, group, self.id());
+            let leader_rate = self.rate(metadata, Side::Leader, group, self.node.id());
             if let Some(rate) = leader_rate {
                 plan.rates
                     .entry(Limit::Sending)
@@ -104,7 +104,7 @@ impl Node {
                 let is_new = members.as_ref().is_some_and(|it| !it.voters.contains(&replica));
                 if is_new && !limits.is_empty() {
                     plan.flows.insert((group, replica), limits);
-                    let kafka_rate = kafka_rate(metadata, Side::Leader, group, self.id())
+                    let kafka_rate = kafka_rate(metadata, Side::Leader, group, self.node.id())
                         .or(kafka_rate(metadata, Side::Follower, group, node));
                     let has_begun =
                         members.as_ref().is_some_and(|it| it.learners.contains(&replica));
@@ -128,7 +128,7 @@ impl Node {
     /// many. The `transfers` share the rate. It waits at most a second, so that the sender sees the
     /// transfer advance, and a new rate applies at once.
     pub(crate) async fn pace_transfer(
-        &self,
+        self,
         group: GroupId,
         from: NodeId,
         bytes: u64,
@@ -141,20 +141,20 @@ impl Node {
         bytes
     }
 
-    fn transfer_rate(&self, group: GroupId, from: NodeId) -> Option<u64> {
-        let metadata = self.metadata();
+    fn transfer_rate(self, group: GroupId, from: NodeId) -> Option<u64> {
+        let metadata = self.node.metadata();
         let partition = metadata.topics.partition(group)?;
-        let own = (partition.assigned_to(self.id())?, self.id());
+        let own = (partition.assigned_to(self.node.id())?, self.node.id());
         if !partition.target.contains(&own) || partition.replicas.contains(&own) {
             return None;
         }
         let sending = self.rate(&metadata, Side::Leader, group, from);
-        sending.into_iter().chain(self.rate(&metadata, Side::Follower, group, self.id())).min()
+        sending.into_iter().chain(self.rate(&metadata, Side::Follower, group, self.node.id())).min()
     }
 
     /// Returns the bytes per second that apply to a partition's replica on `node`, if it is throttled.
-    fn rate(&self, metadata: &Metadata, side: Side, group: GroupId, node: NodeId) -> Option<u64> {
-        let default = Some(self.move_bytes_per_s(node)).filter(|rate| *rate > 0);
+    fn rate(self, metadata: &Metadata, side: Side, group: GroupId, node: NodeId) -> Option<u64> {
+        let default = Some(self.node.move_bytes_per_s(node)).filter(|rate| *rate > 0);
         kafka_rate(metadata, side, group, node).or(default)
     }
 }

@@ -114,7 +114,7 @@ impl DryRun {
         factor: u32,
     ) -> Result<(), BrokerError> {
         let topic = self.topic(name)?;
-        node.plan_replication_factor(&node.cluster_state(), &[], factor)?;
+        node.placement().plan_replication_factor(&node.cluster_state(), &[], factor)?;
         topic_config::check_replicas(&topic.config, factor)
     }
 

@@ -45,7 +45,7 @@ impl Conflict {
     pub(super) async fn find(node: &Node, lost: &LostGroup, found: &FoundCopies) -> Option<Self> {
         let conflict = Self::among(found)?;
         let has_majority =
-            node.check_quorum_without(lost.group, &conflict.quarantined).await.is_ok();
+            node.members().check_quorum_without(lost.group, &conflict.quarantined).await.is_ok();
         let leader = match lost.group {
             METADATA_GROUP => Some(node.metadata_leader()),
             group => node.shared_view().leaders.get(&group).map(|(leader, _)| *leader),
@@ -113,7 +113,9 @@ impl Conflict {
         match metadata.topics.locate(group).filter(|_| !self.quarantined.is_empty()) {
             Some((topic, partition, _)) => {
                 let replaced = self.quarantined.clone();
-                node.reassign_partition(&topic.name, partition, Vec::new(), replaced).await
+                node.placement()
+                    .reassign_partition(&topic.name, partition, Vec::new(), replaced)
+                    .await
             }
             None => Ok(()),
         }

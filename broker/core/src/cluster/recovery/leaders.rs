@@ -113,7 +113,7 @@ async fn led_members(
     let response = async {
         match peer {
             Some((_, address)) => node.inner.deps.calls.get_members(address, request).await,
-            None => Ok(node.led_group_members(&request).await),
+            None => Ok(node.members().led_group_members(&request).await),
         }
     };
     let response = ask(peer.map_or(node.id(), |(id, _)| id), response, |id| node.is_alive(id));

@@ -170,7 +170,9 @@ impl Repairs<'_> {
             let next = match replaced {
                 Ok(()) => "a new replica will replace it".to_owned(),
                 // Thousands of replicas may wait for their moves, and a confirmation wakes the group.
-                Err(blocker) if is_moving() || self.node.has_confirmed_leader(group).await => {
+                Err(blocker)
+                    if is_moving() || self.node.members().has_confirmed_leader(group).await =>
+                {
                     blocker
                 }
                 Err(blocker) => {

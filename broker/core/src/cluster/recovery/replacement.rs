@@ -25,11 +25,14 @@ impl Repairs<'_> {
         }
         // Without a quorum of the others no change could commit, and the local data might be the
         // last copy.
-        self.node.check_quorum_without(group, &[self.node.id()]).await?;
+        self.node.members().check_quorum_without(group, &[self.node.id()]).await?;
         self.node.inner.replicas.check_replacement_interval(group)?;
         let topic = &topic.name;
-        let requested =
-            self.node.reassign_partition(topic, number, Vec::new(), vec![self.node.id()]).await;
+        let requested = self
+            .node
+            .placement()
+            .reassign_partition(topic, number, Vec::new(), vec![self.node.id()])
+            .await;
         requested.map_err(|error| error.to_string())?;
         self.node.inner.replicas.record_replacement(group);
         tracing::warn!(group, topic, number, "replacing a replica that cannot be repaired");

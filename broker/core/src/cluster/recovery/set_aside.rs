@@ -75,7 +75,10 @@ impl SetAsideCopies<'_> {
         node.confirm_metadata().await?;
         for (group, directory) in &copies {
             let exists = node.metadata().topics.partition(*group).is_some();
-            if exists && let Err(why) = node.check_quorum_with_retries(*group, &[], since).await {
+            if exists
+                && let Err(why) =
+                    node.placement().check_quorum_with_retries(*group, &[], since).await
+            {
                 let why = format!("a recovery may need the copy in {directory}: {why}");
                 return Err(invalid("directories", why));
             }

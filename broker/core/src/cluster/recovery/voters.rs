@@ -38,7 +38,7 @@ impl Voters {
         let moved = logged.filter(|voters| node.metadata().lacks_move(partition, voters));
         Self {
             nodes: partition.replica_nodes().collect(),
-            lost: node.nodes_with_lost_replicas(partition),
+            lost: node.members().nodes_with_lost_replicas(partition),
             is_moving: !partition.target.is_empty() || moved.is_some(),
             is_alone: false,
             recovered_at,

@@ -132,7 +132,7 @@ impl Node {
         };
         let (leader, view) = (self.metadata_leader(), self.shared_view());
         let response = if leader == self.id() {
-            self.led_group_members(&request).await
+            self.members().led_group_members(&request).await
         } else {
             let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id))?;
             self.inner.deps.calls.get_members(&leader.internal_address, request).await.ok()?

@@ -166,10 +166,10 @@ impl NodeService {
                 .map(|()| internal::RecoverGroupResponse {})
         });
         members.serve(node_methods::get_members(), |this, request| async move {
-            Ok(this.node().led_group_members(&request).await)
+            Ok(this.node().members().led_group_members(&request).await)
         });
         members.serve(node_methods::describe_quorum(), |this, _| async move {
-            this.node().describe_led_quorum().await
+            this.node().members().describe_led_quorum().await
         });
         members.serve(node_methods::transfer_group(), |this, request| async move {
             let chosen =
@@ -300,7 +300,7 @@ impl NodeService {
         if certificate_node.is_none() {
             respond(self.service().cluster().check_plain_join(requested_id))?;
         }
-        respond(self.node().join_cluster(join).await)
+        respond(self.node().members().join_cluster(join).await)
     }
 
     async fn propose_metadata(

@@ -27,7 +27,7 @@ impl ClusterService {
     ) -> Result<(), BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let v1::ReassignPartitionRequest { topic, partition, node_ids, replace_node_ids } = request;
-        node.reassign_partition(&topic, partition, node_ids, replace_node_ids).await
+        node.placement().reassign_partition(&topic, partition, node_ids, replace_node_ids).await
     }
 
     pub(crate) async fn add_node(
@@ -35,7 +35,7 @@ impl ClusterService {
         principal: &Principal,
         node_id: NodeId,
     ) -> Result<(), BrokerError> {
-        self.authorizer.authorize_on_cluster(principal).await?.add_node(node_id).await
+        self.authorizer.authorize_on_cluster(principal).await?.members().add_node(node_id).await
     }
 
     pub(crate) async fn remove_node(
@@ -43,7 +43,7 @@ impl ClusterService {
         principal: &Principal,
         node_id: NodeId,
     ) -> Result<(), BrokerError> {
-        self.authorizer.authorize_on_cluster(principal).await?.remove_node(node_id).await
+        self.authorizer.authorize_on_cluster(principal).await?.members().remove_node(node_id).await
     }
 
     /// Lists the replicas of a partition, or of the metadata if no topic is named, and recovers
@@ -141,7 +141,7 @@ impl ClusterService {
         execute: bool,
     ) -> Result<v1::RebalanceResponse, BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
-        let (moves, started) = node.rebalance(execute).await?;
+        let (moves, started) = node.placement().rebalance(execute).await?;
         if started > 0 {
             self.audit_cluster_change(principal, format!("moves started: {started}"));
         }

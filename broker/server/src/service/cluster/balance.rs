@@ -15,7 +15,7 @@ impl ClusterService {
         principal: &Principal,
     ) -> Result<v1::GetBalanceResponse, BrokerError> {
         self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
-        let report = self.node.balance_report().await?;
+        let report = self.node.placement().balance_report().await?;
         let name = |topic: &str| self.authorizer.reported_name(principal, topic);
         let mut response = report.response.clone();
         for planned in response.moves.iter_mut().filter_map(|progress| progress.planned.as_mut()) {
@@ -31,7 +31,12 @@ impl ClusterService {
         principal: &Principal,
         is_on: bool,
     ) -> Result<(), BrokerError> {
-        self.authorizer.authorize_on_cluster(principal).await?.set_balancing(is_on).await?;
+        self.authorizer
+            .authorize_on_cluster(principal)
+            .await?
+            .placement()
+            .set_balancing(is_on)
+            .await?;
         let mode = if is_on { "on" } else { "off" };
         self.audit_cluster_change(principal, format!("balancing turned {mode}"));
         Ok(())
@@ -42,7 +47,7 @@ impl ClusterService {
         principal: &Principal,
     ) -> Result<v1::CancelMovesResponse, BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
-        let response = node.cancel_moves().await?;
+        let response = node.placement().cancel_moves().await?;
         if response.cancelled > 0 {
             self.audit_cluster_change(
                 principal,
@@ -60,7 +65,7 @@ impl ClusterService {
         duration_ms: u64,
     ) -> Result<Option<i64>, BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
-        let until_ms = node.set_maintenance(node_id, duration_ms).await?;
+        let until_ms = node.placement().set_maintenance(node_id, duration_ms).await?;
         let change = match duration_ms {
             0 => format!("drain of node {node_id} ended"),
             _ => format!("node {node_id} drained for {}", format_duration(duration_ms, usize::MAX)),
@@ -76,7 +81,7 @@ impl ClusterService {
         principal: &Principal,
     ) -> Result<Vec<v1::NodeCondition>, BrokerError> {
         self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
-        Ok(self.node.node_conditions())
+        Ok(self.node.placement().node_conditions())
     }
 
     pub(super) fn audit_cluster_change(&self, principal: &Principal, change: String) {

@@ -32,7 +32,8 @@ impl ClusterService {
     /// Fails unless `node` may join without a certificate.
     pub(crate) fn check_plain_join(&self, node: NodeId) -> Result<(), BrokerError> {
         let view = self.node.shared_view();
-        let is_known = view.nodes.contains_key(&node) || self.node.replaced_message(node).is_some();
+        let is_known =
+            view.nodes.contains_key(&node) || self.node.members().replaced_message(node).is_some();
         if !is_known && self.bypasses_access_control() { Err(needs_certificates()) } else { Ok(()) }
     }
 

@@ -101,7 +101,7 @@ impl ClusterService {
         request: v1::FinalizeUpgradeRequest,
     ) -> Result<v1::FinalizeUpgradeResponse, BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
-        let (from, to) = node.finalize(request.validate_only).await?;
+        let (from, to) = node.members().finalize(request.validate_only).await?;
         if from != to && !request.validate_only {
             let change = format!("feature level {from} -> {to}");
             self.audit_cluster_change(principal, change);

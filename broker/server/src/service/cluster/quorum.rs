@@ -17,9 +17,9 @@ impl ClusterService {
         self.authorizer.authorize(principal, Right::See, Resource::Cluster)?;
         self.node
             .retry_at_leader(|| async {
-                let leader = self.node.quorum_reporter()?;
+                let leader = self.node.members().quorum_reporter()?;
                 if leader == self.node.id() {
-                    return Ok(self.node.describe_led_quorum().await?);
+                    return Ok(self.node.members().describe_led_quorum().await?);
                 }
                 let address = self.node.internal_address_of(leader)?;
                 self.calls

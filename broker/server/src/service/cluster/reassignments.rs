@@ -36,7 +36,8 @@ impl ClusterService {
             request;
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let before = replication_factor(&*self.partitions.known_topic(&topic)?);
-        let changed = node.set_replication_factor(&topic, factor, validate_only).await?;
+        let changed =
+            node.placement().set_replication_factor(&topic, factor, validate_only).await?;
         if changed > 0 && !validate_only {
             let change = format!("replication factor {before} -> {factor}");
             self.authorizer.audit_change(principal, Resource::Topic(&topic).to_string(), change);
@@ -73,12 +74,13 @@ impl ClusterService {
             Some(target) => {
                 let change = format!("partition {number} reassigned to nodes {target:?}");
                 let is_exact = self.config.kafka_exact_replicas;
-                node.assign_partition(&topic, partition, target, may_change_factor, is_exact)
+                node.placement()
+                    .assign_partition(&topic, partition, target, may_change_factor, is_exact)
                     .await?;
                 change
             }
             None => {
-                node.cancel_reassignment(partition).await?;
+                node.placement().cancel_reassignment(partition).await?;
                 format!("reassignment of partition {number} cancelled")
             }
         };

@@ -48,7 +48,7 @@ impl VisibleCluster<'_> {
 
     /// Checks that `nodes` can hold the replicas of one partition.
     pub(crate) fn check_assignment(&self, nodes: &[NodeId]) -> Result<(), String> {
-        self.service.node.check_assignment(nodes)
+        self.service.node.placement().check_assignment(nodes)
     }
 
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
@@ -98,7 +98,8 @@ impl VisibleCluster<'_> {
     /// difference.
     pub(crate) fn replicas_for_kafka(&self, topic: &str, requested: u32) -> u32 {
         let is_exact = self.service.config.kafka_exact_replicas;
-        let replicas = count(self.service.node.replicas_for_kafka(requested as usize, is_exact));
+        let replicas =
+            count(self.service.node.placement().replicas_for_kafka(requested as usize, is_exact));
         if replicas != requested {
             tracing::info!(topic, "{REPLICA_ADDED}");
         }

@@ -25,7 +25,7 @@ impl ConfigService {
     ) -> Result<Vec<RateSetting>, BrokerError> {
         let operation = Operation::DESCRIBE_CONFIGS;
         self.authorizer.authorize_operation(principal, operation, Resource::Cluster, Right::See)?;
-        let (node, rates) = (self.rates_owner(id)?, self.node.replication_rates());
+        let (node, rates) = (self.rates_owner(id)?, self.node.placement().replication_rates());
         let settings = RATE_KEYS.into_iter().map(|name| RateSetting {
             name,
             of_node: rates.get(node, name).filter(|_| node != ReplicationRates::DEFAULTS),
@@ -65,7 +65,7 @@ impl ConfigService {
         let change = SetReplicationRates { node_id, set: set.collect::<Result<_, _>>()?, unset };
         if !validate_only {
             let description = format!("set {:?}, unset {:?}", change.set, change.unset);
-            node.set_replication_rates(change).await?;
+            node.placement().set_replication_rates(change).await?;
             self.authorizer.audit_change(
                 principal,
                 format!("replication rates of broker '{id}'"),

@@ -197,7 +197,7 @@ impl DryRunService {
         node_id: NodeId,
     ) -> Result<(), BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
-        run.state.apply(&node, node.removal_command(node_id)?)
+        run.state.apply(&node, node.members().removal_command(node_id)?)
     }
 
     async fn reassign(
@@ -208,7 +208,8 @@ impl DryRunService {
     ) -> Result<(), BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let v1::ReassignPartitionRequest { topic, partition, node_ids, replace_node_ids } = request;
-        let reassign = node.reassignment_command(&topic, partition, node_ids, replace_node_ids);
+        let reassign =
+            node.placement().reassignment_command(&topic, partition, node_ids, replace_node_ids);
         run.state.apply(&node, reassign.await?)
     }
 

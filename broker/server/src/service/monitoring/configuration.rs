@@ -27,7 +27,8 @@ impl MonitoringService {
             Right::Admin,
         )?;
         let node = self.cluster.node_view(id);
-        let why = || self.node.replaced_message(id).unwrap_or(format!("there is no node {id}"));
+        let why =
+            || self.node.members().replaced_message(id).unwrap_or(format!("there is no node {id}"));
         let node = node.ok_or_else(|| invalid("node", why()))?;
         let request = GetStatisticsRequest { configuration: true, ..Default::default() };
         let why = match self.request_report(&node, request).await {

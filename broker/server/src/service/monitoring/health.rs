@@ -101,7 +101,7 @@ impl MonitoringService {
     async fn balance_obstacles(&self, cutoff: Cutoff) -> Result<Vec<Finding>, String> {
         // A slow report finishes in its own task, and the node keeps it for the next check.
         let node = self.node.clone();
-        let report = self.tasks.spawn(async move { node.balance_report().await });
+        let report = self.tasks.spawn(async move { node.placement().balance_report().await });
         match cutoff.limit(tokio::time::timeout(BALANCE_TIMEOUT, report)).await {
             Some(Ok(Ok(Ok(report)))) => Ok(report.obstacles.clone()),
             Some(Ok(Ok(Err(error)))) => Err(error.to_string()),
@@ -115,7 +115,8 @@ impl MonitoringService {
         if self.node.shared_view().cluster_id.is_empty() {
             return Examination { live_nodes, ..Examination::default() };
         }
-        let metadata_group = cutoff.limit_metadata(self.node.check_metadata_group()).await;
+        let metadata_group =
+            cutoff.limit_metadata(self.node.members().check_metadata_group()).await;
         let view = self.node.shared_view();
         let (nodes, probes, quarantined_metadata, partitions, members, transactions) = futures::join!(
             self.node.node_reports(),
@@ -203,7 +204,7 @@ impl MonitoringService {
             found.push(Kind::CleanupPaused.of_cluster(cause).advise(advice).remedy(remedy));
         }
         found.extend(self.cluster.plaintext_finding());
-        found.extend(self.node.rollback_notice().map(|cause| {
+        found.extend(self.node.members().rollback_notice().map(|cause| {
             Kind::UpgradeUnfinalized.of_cluster(cause).remedy([Step::Run("cluster finalize")])
         }));
         let serves_strangers = is_open(&view) && self.config.needs_authorization().is_none();

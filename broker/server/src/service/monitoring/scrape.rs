@@ -81,7 +81,7 @@ impl MonitoringService {
             labels.into_iter().zip(self.partitions.measure(&logs, Isolation::Committed).await);
         let dead_letters =
             measured.filter_map(|((topic, partition), it)| Some((topic, partition, it?.records)));
-        let missing = self.node.topics_missing_replicas();
+        let missing = self.node.placement().topics_missing_replicas();
         PartitionFigures {
             missing_replicas: missing.iter().map(|it| it.partitions as u64).sum(),
             dead_letters: dead_letters.collect(),

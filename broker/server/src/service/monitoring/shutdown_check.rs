@@ -22,7 +22,7 @@ impl MonitoringService {
             let known: Vec<String> = view.nodes.keys().map(ToString::to_string).collect();
             return Err(BrokerError::InvalidArgument {
                 field: "without_node_id".into(),
-                why: self.node.replaced_message(node).unwrap_or_else(|| {
+                why: self.node.members().replaced_message(node).unwrap_or_else(|| {
                     format!("there is no node {node}; the cluster has nodes {}", known.join(", "))
                 }),
             });
@@ -68,7 +68,8 @@ impl MonitoringService {
         cutoff: Cutoff,
     ) -> Health {
         let mut health = Health::default();
-        if let Err(why) = cutoff.limit_metadata(self.node.catch_up_with_metadata()).await {
+        if let Err(why) = cutoff.limit_metadata(self.node.members().catch_up_with_metadata()).await
+        {
             let cause = format!("the metadata group has no responding leader ({why})");
             health.push(Kind::MetadataLeaderless.of_cluster(cause));
             return health;

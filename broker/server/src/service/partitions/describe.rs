@@ -238,7 +238,7 @@ impl PartitionService {
         let led: Vec<PartitionHandle> = groups
             .filter_map(|group| self.node.replica(group).filter(PartitionHandle::is_leader))
             .collect();
-        let voters = self.node.usable_voter_nodes(&led, purpose == DescribeFor::Health);
+        let voters = self.node.members().usable_voter_nodes(&led, purpose == DescribeFor::Health);
         let (view, announced) = (&self.node.shared_view(), &self.node.replica_states());
         let requests = led.iter().zip(voters).map(|(replica, mut voters)| async move {
             // A leader vouches for no replica while a move changes its members, which is no fault.

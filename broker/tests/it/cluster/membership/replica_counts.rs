@@ -105,7 +105,13 @@ async fn recovered_partition_is_a_problem_until_it_has_its_replicas_or_a_lower_f
 async fn health_leads_from_a_wiped_disk_to_the_recovery_of_its_only_replica() {
     let mut nodes = Nodes::start(|_| {}).await;
     create(&nodes, 1, 1).await;
-    nodes.broker(0).node().reassign_partition("orders", 0, vec![3], Vec::new()).await.unwrap();
+    nodes
+        .broker(0)
+        .node()
+        .placement()
+        .reassign_partition("orders", 0, vec![3], Vec::new())
+        .await
+        .unwrap();
     healthy(&nodes, 0).await;
     nodes.stop(2).await;
     nodes.wipe(2);

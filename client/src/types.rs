@@ -285,7 +285,7 @@ impl std::fmt::Display for NodeState {
         f.write_str(match self {
             Self::Unknown => "unknown",
             Self::Active => "active",
-            Self::Draining => "draining",
+            Self::Draining => "removing",
         })
     }
 }

@@ -92,7 +92,7 @@ class Reports:
             ranges = it.get("lost_offsets", []) + it.get("withheld_offsets", [])
             lost = self.offsets.setdefault(it["topic"], set())
             lost.update(*(range(each["start"], each["end"]) for each in ranges))
-            warnings = [it.get("warning", ""), *it.get("upload_warnings", [])]
+            warnings = [it.get("warning", ""), *it.get("losses", [])]
             if re.search("loses any events from|may be lost", " ".join(warnings)):
                 self.tails[it["topic"]] = it["end_offset"]
 

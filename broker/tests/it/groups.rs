@@ -339,7 +339,8 @@ async fn group_behind_retention_resumes_at_the_log_start() {
     let trim = v1::TopicServiceTrimRequest { name, partition: 0, to };
     clients.topics().trim(trim).await.unwrap();
     let mut a = clients.join("billing", "a", "orders").await;
-    assert_eq!(a.assigned(1, 0).await[0].committed_offset, Some(5));
+    let resumed = &a.assigned(1, 0).await[0];
+    assert_eq!((resumed.committed_offset, resumed.skipped_from_offset), (Some(5), Some(2)));
     until("the new offset being stored", || async {
         fetch_offsets(&clients, "billing").await == [(0, 5)]
     })

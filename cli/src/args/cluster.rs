@@ -64,8 +64,6 @@ pub(crate) enum Cluster {
         readyz: Option<String>,
     },
     /// List the nodes, with their votes, racks and free space.
-    ///
-    /// In JSON, a node that is being removed has the state 'draining'.
     Members {
         /// Exit with 10 if a member has one of these internal addresses. Use it before you delete
         /// machines.

@@ -93,7 +93,7 @@ fn member_row(node: &NodeView) -> [String; MEMBER_HEADINGS.len()] {
         text(&node.address),
         text(&node.internal_address),
         // People would take the wire's name for the effect of `cluster drain`.
-        node.state.replace("draining", "removing"),
+        node.state.clone(),
         yes_or_no(node.alive).to_owned(),
         node.leaders.to_string(),
         node.replicas.to_string(),

@@ -81,7 +81,7 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
         output::notice(&format!(
             "removing node {node}; 'broker-cli cluster members' shows the progress"
         ));
-        return output::data(session.format(), &json!({"node": node, "state": "draining"}));
+        return output::data(session.format(), &json!({"node": node, "state": "removing"}));
     }
     let deadline = env::now() + session.timeout;
     let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);

@@ -22,6 +22,9 @@ const USED_BY_THE_CLIENT: [&str; 6] = [
 /// dispatches by path.
 const USED_BY_TESTS: [&str; 3] = ["NodeService", "RaftTransportService", "RelayService"];
 
+/// The services with a server stub, which the client's tests implement.
+const FAKED_BY_TESTS: [&str; 3] = ["ClusterService", "ConsumerService", "ProducerService"];
+
 /// Generates the stubs, and collects those of `highwater-proto`.
 #[derive(Clone, Default)]
 pub struct Stubs {
@@ -51,7 +54,9 @@ impl ServiceGenerator for Stubs {
         } else {
             write_client(&service, proto_crate);
         }
-        write_server(&service, proto_crate);
+        if FAKED_BY_TESTS.contains(&name) {
+            write_server(&service, proto_crate);
+        }
     }
 }
 
@@ -60,8 +65,7 @@ fn write_client(service: &Service, code: &mut String) {
     builder.service_generator().generate(service.clone(), code);
 }
 
-/// Default bodies let a released trait gain methods. With them, tonic replaces the associated type
-/// of a response stream by a box, which would break the released implementations of such a service.
+/// Default bodies let a fake omit methods. With them, tonic would box every response stream.
 fn write_server(service: &Service, code: &mut String) {
     let has_response_stream = service.methods.iter().any(|method| method.server_streaming);
     let builder = tonic_prost_build::configure().build_client(false);

@@ -43,6 +43,8 @@ pub struct AssignedPartition {
     pub is_revoking: bool,
     /// The coordinator cannot know this, so the member's session sets it.
     pub has_missed_tombstones: bool,
+    /// The committed offset before it was raised to the log start.
+    pub skipped_from: Option<i64>,
 }
 
 /// An offset that a member commits for a partition that it owns.

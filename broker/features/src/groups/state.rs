@@ -356,6 +356,7 @@ impl GroupState {
                     .get(topic_partition)
                     .map_or(0, |it| it.committed_at_ms),
                 has_missed_tombstones: false,
+                skipped_from: None,
                 is_revoking: owner.is_revoking,
             });
         ToMember::Assignment { epoch: self.group.epoch, partitions: partitions.collect() }

@@ -600,8 +600,7 @@ pub(super) fn nearest(key: &str) -> String {
         .to_owned()
 }
 
-/// Parses a number with optional underscores and a unit that fits the key. For backward
-/// compatibility, every key accepts binary size units, and `15M` means minutes.
+/// Parses a number with optional underscores and a unit that fits the key.
 pub(super) fn parse_number<T>(
     key: &str,
     text: &str,
@@ -611,13 +610,7 @@ where
     T: TryFrom<u64>,
 {
     let quantity = Quantity::of(key);
-    let is_binary_size = text.trim_end().ends_with("iB");
-    let number = if is_binary_size {
-        Quantity::Size.read(text)
-    } else {
-        quantity.read(text).or_else(|| quantity.read(&text.to_ascii_lowercase()))
-    };
-    let number = number.filter(|number| range.contains(number));
+    let number = quantity.read(text).filter(|number| range.contains(number));
     number.and_then(|number| T::try_from(number).ok()).ok_or_else(|| {
         let (min, max, example) = (range.start(), range.end(), quantity.example());
         quantity

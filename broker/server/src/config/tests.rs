@@ -118,17 +118,20 @@ fn numbers_accept_the_units_that_fit_their_key() {
         "raft.tick_ms=50ms",
         "storage.spare_bytes=64MB",
         "limits.in_flight_bytes=512 MiB",
-        "limits.topics=4KiB",
     ])
     .unwrap();
     assert_eq!(config.groups.offsets_retention_ms, Some(604_800_000));
     assert_eq!(config.raft.tick_ms, 50);
     assert_eq!(config.storage.spare_bytes, 64_000_000);
     assert_eq!(config.limits.in_flight_bytes, 512 << 20);
-    assert_eq!(config.limits.topics, 4_096, "release 6109f82 accepted this");
-    for wrong in
-        ["limits.topics=7d", "storage.spare_bytes=7d", "raft.tick_ms=1MB", "raft.tick_ms=7"]
-    {
+    for wrong in [
+        "limits.topics=7d",
+        "limits.topics=4KiB",
+        "cluster.replace_after_ms=15M",
+        "storage.spare_bytes=7d",
+        "raft.tick_ms=1MB",
+        "raft.tick_ms=7",
+    ] {
         assert_eq!(load_set(&[wrong]).is_err(), wrong != "raft.tick_ms=7", "{wrong}");
     }
     assert!(error_text(&["storage.spare_bytes=64M"]).contains("64MiB"));

@@ -212,6 +212,7 @@ fn response(context: &ListenerContext, message: ToMember) -> Result<Response, Op
                 is_wanted_back: assigned.is_revoking,
                 topic_id: assigned.topic_id,
                 has_missed_tombstones: assigned.has_missed_tombstones,
+                skipped_from_offset: assigned.skipped_from,
             });
             let partitions = partitions.collect();
             Response::Assignment(v1::Assignment { group_epoch: epoch, partitions })

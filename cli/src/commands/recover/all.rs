@@ -82,7 +82,7 @@ impl Recovery {
         });
         let optional = json!({
             "warning": plan.caveat, "continues_uploads": plan.continues_uploads,
-            "upload_warnings": plan.warnings, "alternative": self.alternative(),
+            "losses": plan.warnings, "alternative": self.alternative(),
         });
         with(required, [optional, store_keys(found), loss_keys(plan)])
     }

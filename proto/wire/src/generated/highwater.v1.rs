@@ -2410,6 +2410,10 @@ pub struct AssignedPartition {
     /// reported once.
     #[prost(bool, tag = "7")]
     pub has_missed_tombstones: bool,
+    /// The group's earlier committed offset, if the events from there to `committed_offset` were
+    /// deleted before the group read them. This is reported once.
+    #[prost(int64, optional, tag = "8")]
+    pub skipped_from_offset: ::core::option::Option<i64>,
 }
 /// The outcome of a commit.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2820,7 +2824,8 @@ pub mod group_service_client {
         /// commits, while events come from ConsumerService.Subscribe. Closing the stream does not end the
         /// membership: it lasts until `leave`, or until the session expires without the member
         /// reconnecting. An assignment raises a committed offset whose events were deleted to the log
-        /// start, unless the request has the metadata `highwater-reports-gaps: true`.
+        /// start, and reports that in `skipped_from_offset`. With the request metadata
+        /// `highwater-reports-gaps: true`, it leaves the offset unchanged.
         pub async fn join(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::JoinRequest>,

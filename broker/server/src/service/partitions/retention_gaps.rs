@@ -35,7 +35,7 @@ impl PartitionService {
         let mut advanced = Vec::new();
         for (group, it) in with_offsets {
             if let Some(start) = starts.get(&group).filter(|start| it.committed < Some(**start)) {
-                it.committed = Some(*start);
+                it.skipped_from = it.committed.replace(*start);
                 advanced.push((it.owned.clone(), *start));
             }
         }

@@ -27,8 +27,7 @@ pub(super) struct ClusterNodeListView {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ClusterNodeView {
     id: u64,
-    /// `draining` means that the node is being removed.
-    #[cfg_attr(test, schemars(extend("enum" = ["active", "draining"])))]
+    #[cfg_attr(test, schemars(extend("enum" = ["active", "removing"])))]
     state: &'static str,
     alive: bool,
     /// The address of this API on the node. Null if the node has no web listener.
@@ -57,7 +56,7 @@ impl ClusterNodeView {
     fn new(node: v1::Node, conditions: &[v1::NodeCondition]) -> Self {
         let condition = conditions.iter().find(|it| it.node_id == node.id);
         let state = match node.state() {
-            v1::NodeState::Draining => "draining",
+            v1::NodeState::Draining => "removing",
             v1::NodeState::Active | v1::NodeState::Unspecified => "active",
         };
         let v1::Node { id, address, alive, leaders, replicas, version, rack, .. } = node;

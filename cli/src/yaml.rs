@@ -36,7 +36,7 @@ mod tests {
             ("12:30", r#""12:30""#),
             ("1_000", r#""1_000""#),
             ("a\u{202e}b\n", r#""a\u202eb\n""#),
-            ("127.0.0.1:7420", "127.0.0.1:7420"),
+            ("orders.eu-1", "orders.eu-1"),
         ] {
             let data = json!([{text: text}, "on"]);
             let yaml = to_string(&data).unwrap();

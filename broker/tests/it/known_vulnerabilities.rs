@@ -110,6 +110,7 @@ const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
             "MirrorVerificationService/Verify",
             "PrincipalService/CheckMemberAcls",
             "PrincipalService/CheckPrincipals",
+            "RecoveryService/ListCandidates",
             "RegistryService/List",
             "RegistryService/Watch",
         ],

@@ -164,8 +164,7 @@ async fn private_key_never_appears_in_an_error() {
     let both = format!("{}{key}", read(&issued.certificate));
     let file = dir.path().join("both.pem");
     for (damaged, is_fine) in [
-        // Newlines mangled by an environment variable are tolerated.
-        (both.replace('\n', "\\n"), true),
+        (both.replace('\n', "\\n"), false),
         (both.replace('\n', " "), true),
         (both.replace("-----END PRIVATE", "----END PRIVATE"), false),
         (both.replace("-----BEGIN PRIVATE KEY-----\n", ""), false),

@@ -63,6 +63,12 @@ enum Shape {
     Any,
 }
 
+impl Shape {
+    fn unchecked(self) -> Self {
+        if let Checked(inner, _) = self { *inner } else { self }
+    }
+}
+
 const NAME: Shape = Required(&Text);
 const COUNT: Shape = Integer(0, u32::MAX as i64);
 const SCHEMA_NUMBER: Shape = Integer(i32::MIN as i64, i32::MAX as i64);
@@ -163,7 +169,7 @@ fn check_pattern(text: &str) -> Result<(), String> {
 }
 
 fn check_schedule(entry: Value) -> Result<(), String> {
-    deserialize::<ScheduleEntry>(entry)?.to_schedule("").map(drop)
+    deserialize::<Option<ScheduleEntry>>(entry)?.unwrap_or_default().to_schedule("").map(drop)
 }
 
 /// The registry would take an empty name for its own settings.
@@ -311,7 +317,14 @@ fn convert_entries(node: &Node, line: usize, shape: Shape) -> Result<Value, Mist
         let inner =
             shape_of_entry(name, value, shape).map_err(|why| Mistake::new(key.line, why))?;
         let value = convert(value, key.line, inner).map_err(|mistake| mistake.under_key(name))?;
-        converted.insert(name.into(), value);
+        // A collection without a value is the same as none.
+        let is_collection = matches!(
+            inner.unchecked(),
+            Fields(_) | Named(_) | Qualified(_) | List(_) | Settings | Headers
+        );
+        if !(value.is_null() && is_collection && matches!(shape, Fields(_))) {
+            converted.insert(name.into(), value);
+        }
     }
     if let Fields(fields) = shape {
         let mut required = fields.iter().filter(|(_, field)| matches!(field, Required(_)));
@@ -437,8 +450,8 @@ mod tests {
             _ => &[],
         };
         // The error for an unknown field lists a struct's fields, each in backquotes.
-        let error = serde_saphyr::from_str::<Manifest>(&nest("{probe: }")).err();
-        let error = error.map(|error| error.to_string()).unwrap_or_default();
+        let error = deserialize::<Manifest>(serde_saphyr::from_str(&nest("{probe: }")).unwrap());
+        let error = error.err().unwrap_or_default();
         let listed = error.split_once("unknown field `probe`").map_or("", |(_, rest)| rest);
         let deserialized: BTreeSet<&str> = listed.split('`').skip(1).step_by(2).collect();
         let checked: BTreeSet<&str> = fields.iter().map(|(name, _)| *name).collect();

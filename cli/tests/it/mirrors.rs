@@ -150,7 +150,7 @@ fn excluded_and_internal_topics_are_left_to_this_cluster() {
     assert_eq!(mirror["topics"].as_array().unwrap().len(), 1, "{mirror}");
     assert!(mirror["problems"].to_string().contains("__amazon_msk_canary"), "{mirror}");
     target.publish("shop.test", "a\n");
-    assert!(target.run_ok(&["export"]).contains("- '!shop.test*'\n"));
+    assert!(target.run_ok(&["export"]).contains("- \"!shop.test*\"\n"));
     assert_exits(&target, "mirror alter old --topics shop.orders --topics __amazon*", 0);
     wait_for(&target, "mirror describe old", |it| it["topics"][1].is_object());
 }

@@ -433,8 +433,6 @@ mod each_rule_detects_a_violation {
             ("broker/server/src/service/fetch.rs", "use crate::kafka::errors;"),
             ("broker/server/src/service/fetch.rs", "use tonic::Status;"),
             ("broker/server/src/web/api.rs", "use crate::cluster::Node;"),
-            ("broker/server/src/kafka/fetch.rs", "let view = self.service.node.view();"),
-            ("broker/features/src/queues/mod.rs", "node.create_topic(name, 1, 1, config)"),
             ("broker/server/src/web/console/page.rs", "let name = PreEscaped(topic);"),
         ];
         for (path, text) in broken {

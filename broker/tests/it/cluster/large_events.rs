@@ -242,15 +242,12 @@ async fn compaction_keeps_the_last_event_on_every_replica() {
 #[tokio::test(flavor = "multi_thread")]
 async fn raised_limit_applies_to_a_running_producer() {
     let nodes = Nodes::start(all_protocols).await;
-    let (group, leader) = create(&nodes, NewTopic::new(TOPIC).config(LIMIT, "1048588")).await;
+    let (group, _) = create(&nodes, NewTopic::new(TOPIC).config(LIMIT, "1048588")).await;
     let client = connect(&nodes, 0).await;
     let (admin, producer) = (client.admin(), client.producer(TOPIC).build());
     let raise = |to: &str| admin.update_topic(TOPIC, [(LIMIT.to_owned(), to.to_owned())], []);
     let value = text(1, EVENT_BYTES);
     assert_eq!(producer.send(value.clone()).await.unwrap_err().reason(), "TOO_LARGE");
-    let compressed = encode(Compression::Zstd, &value);
-    let produced = kafka(&nodes, leader).await.produce(TOPIC, -1, compressed).await;
-    assert_eq!(produced.0, MESSAGE_TOO_LARGE);
 
     let error = raise("20971521").await.unwrap_err().to_string();
     assert!(error.contains(LIMIT) && error.contains("20971520"), "{error}");

@@ -15,7 +15,7 @@ from typing import Self
 
 from . import _proto as pb
 from ._cursor import Cursor
-from ._errors import HighwaterError, MissedEventsError, UnavailableError, missed_events
+from ._errors import HighwaterError, MissedEventsError, missed_events
 from ._events import Record
 from ._proto import pubsub_pb2 as pubsub
 from ._stream import Stream

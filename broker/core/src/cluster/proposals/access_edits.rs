@@ -1,4 +1,4 @@
-//! Proposes edits of users, rules and quotas, in the form that the cluster's feature level allows.
+//! Proposes edits of users, rules and quotas.
 
 use highwater_wire::internal::edit_access::Edit;
 use highwater_wire::internal::metadata_command::Command;

@@ -597,28 +597,6 @@ mod tests {
     }
 
     #[test]
-    fn rejection_by_an_older_leader_is_recognised_by_its_field() {
-        for (field, kind) in [
-            ("config", Some(Argument::TopicConfig)),
-            ("config 'max.compaction.lag.ms'", Some(Argument::TopicConfig)),
-            ("topic name 'it 's'", Some(Argument::TopicName)),
-            ("credential", Some(Argument::MissingCredential)),
-            ("configuration", None),
-            ("user", None),
-        ] {
-            let error = received(&MetadataOutcome {
-                reason: "INVALID_ARGUMENT".to_owned(),
-                field: field.to_owned(),
-                message: "bad".to_owned(),
-                ..Default::default()
-            });
-            assert_eq!(Argument::from_error(&error), kind, "{field}");
-            assert_eq!(error.reason(), "INVALID_ARGUMENT");
-            assert_eq!(error.to_string(), format!("{field}: bad"));
-        }
-    }
-
-    #[test]
     fn rejection_has_the_field_that_older_nodes_parse() {
         for (error, field) in [
             (Argument::TopicConfig.error("bad"), "config"),

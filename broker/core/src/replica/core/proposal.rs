@@ -1,4 +1,4 @@
-//! The kinds of proposals, and the feature level that each requires.
+//! The kinds of proposals.
 
 use bytes::Bytes;
 use highwater_wire::batch::BatchHeader;

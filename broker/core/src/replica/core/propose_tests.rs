@@ -41,22 +41,6 @@ fn leader_acks_wait_for_the_commit_once_too_much_is_uncommitted() {
 }
 
 #[test]
-fn proposal_above_the_feature_level_is_rejected() {
-    let mut group = Group::new();
-    let leader = |group: &mut Group, level| {
-        let leader = group.members.get_mut(&1).unwrap();
-        leader.core.set_feature_level(level);
-    };
-    leader(&mut group, 0);
-    let early = group.publish_bytes(1, Acks::QuorumFsync, 10);
-    let rejected = group.responses[&early].as_ref().unwrap_err();
-    assert!(rejected.to_string().contains("upgrade all of its nodes"), "{rejected}");
-    leader(&mut group, 1);
-    let fine = group.publish_bytes(1, Acks::Leader, 10);
-    assert!(group.is_acknowledged(fine));
-}
-
-#[test]
 fn changes_to_queues_need_their_leader_epoch() {
     let mut group = Group::new();
     let term = group.core(1).view().term;

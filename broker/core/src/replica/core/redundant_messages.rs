@@ -76,9 +76,12 @@ mod tests {
     #[test]
     fn followers_acknowledge_a_batch_once_and_learn_of_its_commit() {
         let mut group = settled_group();
+        // The first batch of a term is also compared.
+        group.publish(1, Acks::QuorumFsync);
+        group.sent.clear();
         group.publish(1, Acks::QuorumFsync);
         assert_eq!(take_count(&mut group, MessageType::MsgAppendResponse), 2);
-        assert_eq!([1, 2, 3].map(|replica| group.core(replica).view().high_watermark), [1; 3]);
+        assert_eq!([1, 2, 3].map(|replica| group.core(replica).view().high_watermark), [2; 3]);
     }
 
     #[test]

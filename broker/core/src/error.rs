@@ -280,7 +280,6 @@ pub enum BrokerError {
         limit: String,
     },
     /// The broker's own form of [`Self::Overloaded`] for a limit on what the cluster holds.
-    /// Released functions never return it.
     #[error("overloaded: {} is at its limit of {limit}{}", .kind.description(), .kind.advice())]
     Capacity {
         /// The limit that was reached.
@@ -326,7 +325,7 @@ pub enum BrokerError {
         why: String,
     },
     /// The broker's own form of [`Self::InvalidArgument`] for an argument with a specific Kafka
-    /// error code. Released functions never return it.
+    /// error code.
     #[error("{field}: {why}")]
     Argument {
         /// What was rejected.

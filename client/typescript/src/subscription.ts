@@ -4,14 +4,7 @@ import { types } from "node:util";
 import { checkKeys, checkText } from "./checks.ts";
 import { backoffs, type CallOptions, type Cluster } from "./cluster.ts";
 import { Cursor } from "./cursor.ts";
-import {
-  closed,
-  hasReason,
-  HighwaterError,
-  invalid,
-  MissedEventsError,
-  UnavailableError,
-} from "./errors.ts";
+import { closed, HighwaterError, invalid, MissedEventsError, UnavailableError } from "./errors.ts";
 import type { pubsub_Delivery, pubsub_SubscribeResponse } from "./generated/protocol.ts";
 import { type Item, nextEvent, ReceivedEvent } from "./received.ts";
 import type { ResponseStream } from "./stream.ts";

@@ -1,7 +1,5 @@
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import * as http2 from "node:http2";
-import type { AddressInfo } from "node:net";
 import { after, before, describe, test } from "node:test";
 import { Client, defineEvent, NotFoundError, type ReceivedEvent } from "highwater-client";
 import { startBroker, type TestBroker } from "highwater-client/testing";

@@ -9,7 +9,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_transport::http1::{self, Client};
-use http::{Request, Response};
+use http::header::HOST;
+use http::{HeaderValue, Request, Response};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService,
@@ -74,12 +75,16 @@ impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let misconfigured =
             |why: String| HttpError::new(HttpErrorKind::Unknown, StoreError::config(why));
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
         let url = head.uri.clone();
         let server = url.authority().map_or("", |authority| authority.as_str());
         if !self.allows_http && url.scheme_str() != Some("https") {
             return Err(misconfigured(format!("the URL of {server} must start with https://")));
         }
+        // A signature with a corrected time covers the headers that the request has here.
+        let host =
+            HeaderValue::from_str(server).map_err(|error| misconfigured(error.to_string()))?;
+        head.headers.insert(HOST, host);
         // The payload is a single buffer, so collecting it copies nothing.
         let request = Request::from_parts(head, HttpResponseBody::new(body).bytes().await?);
         let response = self.skew.send(request, |request| self.send(request)).await;

@@ -88,7 +88,7 @@ impl CallError {
         }
     }
 
-    /// Returns the kind of an invalid argument. Nodes before 0.5.0 send none.
+    /// Returns the kind of an invalid argument.
     pub(crate) fn argument(&self) -> Option<Argument> {
         match self {
             Self::Local(error) => Argument::from_error(error),

@@ -138,7 +138,7 @@ BUGS = [
         "C8",
         "a dead node stays a member",
         "placement/caution.rs",
-        "self.metadata.feature_level >= feature_level::REPLACED",
+        "!node.is_leaving && self.is_vacated(node)",
         "false",
     ),
     Bug(

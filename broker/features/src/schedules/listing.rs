@@ -98,7 +98,7 @@ impl Schedules {
         })
     }
 
-    /// Counts the pending schedules of each topic. Needs [`feature_level::SCHEDULE_COUNTS`].
+    /// Counts the pending schedules of each topic. Needs feature level 10.
     pub async fn count_pending(
         &self,
         deadline: Deadline,

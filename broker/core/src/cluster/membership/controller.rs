@@ -180,7 +180,7 @@ impl ClusterMembers<'_> {
         self.in_progress_with_names(str::to_owned)
     }
 
-    /// Returns the result of [`Node::in_progress`], with each topic name mapped through `name`.
+    /// Returns the result of [`Self::in_progress`], with each topic name mapped through `name`.
     pub fn in_progress_with_names(self, name: impl Fn(&str) -> String) -> Vec<String> {
         let state = self.node.cluster_state();
         let changes = state.changes(self.describe_metadata_member_change(&state.metadata), name);

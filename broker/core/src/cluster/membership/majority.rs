@@ -206,7 +206,7 @@ impl ClusterMembers<'_> {
         Ok(self.check_metadata_group().await?.shortfall(&[]))
     }
 
-    /// Like [`Node::catch_up_with_metadata`], but returns the voters that are behind.
+    /// Like [`Self::catch_up_with_metadata`], but returns the voters that are behind.
     pub async fn check_metadata_group(self) -> Result<MetadataVoters, String> {
         // The request would only time out.
         if self.node.node_statuses().is_silent_to(self.node.metadata_leader(), self.node.id()) {

@@ -126,7 +126,7 @@ impl Controller {
     }
 }
 
-/// Stands in for `Node::start_moves`, and returns how many moves have started.
+/// Stands in for `Placement::start_moves`, and returns how many moves have started.
 pub(super) fn start_moves(
     world: &mut World,
     oracle: &mut Oracle,

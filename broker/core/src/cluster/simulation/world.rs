@@ -259,7 +259,7 @@ impl World {
         }
     }
 
-    /// Stands in for `Node::survey`.
+    /// Stands in for `Placement::survey`.
     pub(super) fn survey(&self, surveyor: NodeId) -> ClusterState {
         let mut loads = Loads::default();
         loads.is_complete = true;

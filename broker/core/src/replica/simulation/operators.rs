@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    /// Mirrors the checks of `Node::reassign_partition`.
+    /// Mirrors the checks of `Placement::reassign_partition`.
     fn is_accepted(&self, nodes: &[u64], replace: Option<u64>) -> bool {
         let holders = self.placement.target_nodes();
         let is_dead = |node: &u64| self.machines[node].is_dead;

@@ -5,11 +5,8 @@ use highwater_wire::v1::{
     DeadLetterServiceProcessResponse as Outcome,
 };
 
-use super::QueueService;
 use crate::error::BrokerError;
 use crate::service::count;
-
-impl QueueService {}
 
 /// Limits a selection, which is empty for all letters, to the partitions' `ends`.
 pub(in crate::service) fn bounded_ranges(

@@ -262,7 +262,12 @@ fn a_node_that_returns_after_a_salvage_has_the_events_of_its_gaps() {
 }
 
 /// Lets nodes 2 and 3 do one thing, and then nodes 1 and a restored 3 another. Then recovers.
-fn split_and_recover(nodes: &Nodes, first: impl FnOnce(), second: impl FnOnce()) {
+fn split_and_recover(
+    nodes: &Nodes,
+    is_restored_node_down: bool,
+    first: impl FnOnce(),
+    second: impl FnOnce(),
+) {
     nodes.run_ok("cluster health --wait");
     // Node 1 never learns of what node 3 does after its snapshot.
     nodes.kill(&[0, 2]);
@@ -272,7 +277,12 @@ fn split_and_recover(nodes: &Nodes, first: impl FnOnce(), second: impl FnOnce())
     nodes.kill(&[1, 2]);
     copy_dir(&snapshot, &nodes.data_dirs[2]);
     nodes.restart(&[0, 2], second);
-    nodes.restart(&[1], || {
+    if is_restored_node_down {
+        // Only what node 1 has stored shows that the old copy has run.
+        nodes.kill(&[0, 2]);
+        nodes.restart(&[0, 1], || nodes.until_output("cluster health", "conflict"));
+    }
+    nodes.restart(&[if is_restored_node_down { 2 } else { 1 }], || {
         nodes.until_output("cluster health", "cluster recover --all");
         nodes.runtime.block_on(until("the recovery", || async {
             let outputs = ["cluster recover --all", "cluster health"].map(|it| nodes.run(it));
@@ -338,10 +348,19 @@ fn events_behind_an_open_transaction_are_not_called_lost() {
 
 #[test]
 fn event_that_was_acknowledged_just_before_a_crash_survives_a_restored_voter() {
+    check_last_event_survives(false);
+}
+
+#[test]
+fn event_that_was_acknowledged_just_before_a_crash_survives_a_restored_voter_that_is_down() {
+    check_last_event_survives(true);
+}
+
+fn check_last_event_survives(is_restored_node_down: bool) {
     let nodes = &Nodes::start(3);
     nodes.run_ok("topic create orders -p1");
     let publish = |event| move || nodes.produce("produce orders", event);
-    split_and_recover(nodes, publish("paid\n"), publish("other\n"));
+    split_and_recover(nodes, is_restored_node_down, publish("paid\n"), publish("other\n"));
     let lost = nodes.run_ok("cluster lost-events orders -p0");
     nodes.produce("produce orders --input json", &lost);
     let events = nodes.run_ok("consume orders");
@@ -360,7 +379,7 @@ fn both_sides_of_a_conflict_end_up_in_the_topic() {
             nodes.run_ok(&format!("cluster transfer-leader orders -p0 --to {node}"));
         }
     };
-    split_and_recover(&nodes, first, || nodes.produce("produce orders", "other\nothers\n"));
+    split_and_recover(&nodes, false, first, || nodes.produce("produce orders", "other\nothers\n"));
     let lost = nodes.run_ok("cluster lost-events orders -p0");
     nodes.produce("produce orders --input json", &lost);
     let mut events: Vec<String> = nodes.run_ok("consume orders").lines().map(Into::into).collect();
@@ -655,7 +674,7 @@ fn a_recovery_never_takes_the_events_of_another_topic_with_the_same_group_id() {
         }));
         nodes.produce(&format!("produce {topic}"), &format!("{topic}\n"));
     };
-    split_and_recover(&nodes, || create("payroll", 1), || create("public", 2));
+    split_and_recover(&nodes, false, || create("payroll", 1), || create("public", 2));
     let listed = nodes.run_ok("topic list");
     let kept = if listed.contains("payroll") { "payroll" } else { "public" };
     assert_eq!(nodes.run_ok(&format!("consume {kept}")), format!("{kept}\n"));

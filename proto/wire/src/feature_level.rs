@@ -23,3 +23,5 @@ pub const PAUSED_CLEANUP: u32 = 10;
 pub const COPIED_GAPS: u32 = 10;
 /// Schedule coordinators count the pending schedules of each topic.
 pub const SCHEDULE_COUNTS: u32 = 10;
+/// A node stores several runs of each peer.
+pub const PEER_RUNS: u32 = 10;

@@ -10,8 +10,10 @@ use crate::error::StorageError;
 /// Each key is one of these, plus a boot counter or a directory's ID.
 const FLOOR_KEY: u64 = DURABLE_POSITION_BIT | 1 << 60;
 const OWN_KEYS: u64 = FLOOR_KEY + (1 << Runs::KEY_BITS);
+/// One block of keys for each remembered run of a peer, the latest first.
 const PEER_KEYS: u64 = OWN_KEYS + (1 << Runs::KEY_BITS);
-const KEYS_END: u64 = PEER_KEYS + (1 << Runs::KEY_BITS);
+const KEYS_END: u64 = PEER_KEYS + ((Runs::PEER_RUNS_MAX as u64) << Runs::KEY_BITS);
+const _: () = assert!(KEYS_END <= super::UNMARKED_BITS);
 
 /// The time between one start and the next on a data directory.
 #[doc(hidden)]
@@ -25,7 +27,7 @@ pub struct Run {
     pub progress: u64,
 }
 
-/// A node's own runs, and the latest run of each peer.
+/// A node's own runs, and the latest runs of each peer.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Runs {
@@ -35,13 +37,15 @@ pub struct Runs {
     pub floor: u64,
     /// The directory has gone back in time, and the cluster has not recorded that yet.
     pub is_restored: bool,
-    /// By the ID of the peer's directory.
-    pub peers: BTreeMap<u64, Run>,
+    /// By the ID of the peer's directory, oldest first.
+    pub peers: BTreeMap<u64, Vec<Run>>,
 }
 
 impl Runs {
     /// Boot counters and the IDs of directories have at most this many bits.
     pub const KEY_BITS: u32 = 56;
+    /// The most runs that are stored for one peer.
+    pub const PEER_RUNS_MAX: usize = 12;
 
     fn to_states(&self) -> BTreeMap<u64, HardState> {
         let state = |keys: u64, number: u64, run: &Run| {
@@ -52,7 +56,10 @@ impl Runs {
             )
         };
         let own = self.own.iter().map(|run| state(OWN_KEYS, run.boot_counter, run));
-        let peers = self.peers.iter().map(|(directory, run)| state(PEER_KEYS, *directory, run));
+        let peers = self.peers.iter().flat_map(|(directory, runs)| {
+            let blocks = (PEER_KEYS..KEYS_END).step_by(1 << Self::KEY_BITS);
+            blocks.zip(runs.iter().rev()).map(move |(keys, run)| state(keys, *directory, run))
+        });
         let floor = HardState { term: self.floor, vote: self.is_restored.into(), commit: 0 };
         own.chain(peers).chain([(FLOOR_KEY, floor)]).collect()
     }
@@ -64,12 +71,19 @@ impl HardStateJournal {
     pub fn runs(&self) -> Runs {
         let run = |it: &HardState| Run { boot_counter: it.term, id: it.vote, progress: it.commit };
         let floor = self.get(FLOOR_KEY).unwrap_or_default();
-        let peers = self.states.range(PEER_KEYS..KEYS_END);
+        let mut peers = BTreeMap::<u64, Vec<Run>>::new();
+        for (key, state) in self.states.range(PEER_KEYS..KEYS_END) {
+            let runs = peers.entry(key % (1 << Runs::KEY_BITS)).or_default();
+            // A crash may have kept a run in two blocks.
+            if runs.first().is_none_or(|later| state.term < later.boot_counter) {
+                runs.insert(0, run(state));
+            }
+        }
         Runs {
             own: self.states.range(OWN_KEYS..PEER_KEYS).map(|(_, state)| run(state)).collect(),
             floor: floor.term,
             is_restored: floor.vote != 0,
-            peers: peers.map(|(key, state)| (key - PEER_KEYS, run(state))).collect(),
+            peers,
         }
     }
 

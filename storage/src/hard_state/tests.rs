@@ -275,10 +275,10 @@ fn runs_and_marks_survive_a_crash_and_are_no_raft_groups() {
     journal.put(&[(1, state(1))]).unwrap();
     let run = |boot_counter| Run { boot_counter, id: u64::MAX, progress: 3 };
     let last_key = (1 << Runs::KEY_BITS) - 1;
-    let peers = [(0, run(4)), (last_key, run(5))].into();
+    let peers = [(0, vec![run(3), run(4)]), (last_key, vec![run(5)])].into();
     journal.put_runs(&Runs { own: vec![run(1), run(2)], peers, ..Runs::default() }).unwrap();
     journal.mark_all_incomplete(vec![2]).unwrap();
-    let peers = [(last_key, run(6))].into();
+    let peers = [(last_key, Vec::from_iter((5..).take(Runs::PEER_RUNS_MAX).map(run)))].into();
     let runs = Runs { own: vec![run(last_key)], floor: 7, is_restored: true, peers };
     journal.put_runs(&runs).unwrap();
     journal.check_invariants();

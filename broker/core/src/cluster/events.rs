@@ -59,6 +59,10 @@ impl Node {
                 hello.node_id, hello.boot_counter, known.boot_counter
             ));
         }
+        if hello.known_runs.iter().any(|report| inner.runs.shows_fork(report)) {
+            // A leader that an old copy has helped to elect may lack what this node has acknowledged.
+            self.engine().defend_logs();
+        }
         self.fencing().learn_fences(&hello.fences);
         inner.peers.record_level(hello.node_id, hello.feature_level);
         let PeerHello { clock_ms, cluster_time_ms, .. } = *hello;
@@ -103,6 +107,7 @@ impl PeerEvents for Node {
             clock_ms,
             cluster_time_ms,
             receiver_run: receiver.and_then(|node| self.inner.runs.report_of(&node.incarnation)),
+            known_runs: self.inner.runs.all_reports(),
         }
     }
 

@@ -165,7 +165,7 @@ impl Node {
         let engine = Engine::start_with(engine, Arc::clone(&cluster_clock)).map_err(failed)?;
         let (stored, counter) = (engine.stored_runs(), identity.boot_counter);
         let runs = RunHistory::begin(&identity.incarnation, stored, counter, random_seed());
-        identity.boot_counter = runs.report().boot_counter;
+        identity.boot_counter = runs.boot_counter();
         let directory = (Arc::clone(&deps.disk), config.data_dir.clone(), lock);
         let inner = Inner {
             membership: Membership::new(directory, identity, bootstrapper, joined),
@@ -486,7 +486,7 @@ impl Node {
     /// Registers this start and the node's addresses with the metadata group.
     pub(super) async fn register(&self) {
         loop {
-            let (runs, boot_counter) = (&self.inner.runs, self.inner.runs.report().boot_counter);
+            let (runs, boot_counter) = (&self.inner.runs, self.inner.runs.boot_counter());
             let command = self.node_started_command();
             let outcome = tokio::select! {
                 outcome = self.propose_command(command.clone()) => outcome,
@@ -543,7 +543,7 @@ impl Node {
     /// Builds the `NodeStarted` command for this start.
     pub(super) fn node_started_command(&self) -> MetadataCommand {
         // The counter first: a restored run's command must never lack the flag.
-        let boot_counter = self.inner.runs.report().boot_counter;
+        let boot_counter = self.inner.runs.boot_counter();
         commands::command(Command::NodeStarted(NodeStarted {
             node_id: self.id(),
             incarnation: self.inner.membership.identity().incarnation,

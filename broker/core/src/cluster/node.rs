@@ -518,13 +518,11 @@ impl Node {
             feature_level: self.inner.deps.feature_level,
             nodes: nodes.collect(),
             metadata_index: metadata.applied_index,
-            boot_counter: self.inner.runs.report().boot_counter,
+            boot_counter: self.inner.runs.boot_counter(),
             founders: bootstrapper.seed_incarnations(),
             clean_index: self.inner.replicas.clean_index(),
             fences: self.inner.fences.all(),
             caller_run: caller.and_then(|caller| self.inner.runs.report_of(&caller.incarnation)),
-            has_voted_as_old_copy: self.inner.fences.is_checked()
-                && self.inner.runs.has_voted_without(&request.peer_runs),
         }
     }
 

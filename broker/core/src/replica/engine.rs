@@ -455,8 +455,8 @@ impl Engine {
         all
     }
 
-    /// Makes every replica treat all entries that it has now as possibly committed, so that a leader
-    /// which would replace any of them causes a conflict.
+    /// Makes every replica treat the entries that it has now, or when it opens, as possibly committed.
+    /// A leader that would replace any of them then causes a conflict.
     pub(crate) fn defend_logs(&self) {
         self.inner.workers.iter().for_each(|worker| worker.inbox.push(Input::DefendLogs));
     }

@@ -33,7 +33,7 @@ async fn publish_past(snapshot: &Path, client: &Client, topic: &str, peer: &Proc
     let producer = client.producer(topic).build();
     until("a peer storing later progress", async || {
         producer.send(("key", "value")).await.unwrap().await.unwrap();
-        let mut known = stored_runs(&peer.data_dir).peers.into_values();
+        let mut known = stored_runs(&peer.data_dir).peers.into_values().flatten();
         known.any(|run| run.id == point.id && run.progress > point.progress)
     })
     .await;

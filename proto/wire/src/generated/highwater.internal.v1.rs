@@ -2455,7 +2455,7 @@ pub struct GetCopiesResponse {
     pub lacks_metadata: bool,
 }
 /// A point in the history of a node's data directory (ADR 129).
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunReport {
     /// The first 56 bits of the SHA-256 hash of the directory's incarnation.
     #[prost(fixed64, tag = "1")]
@@ -2469,6 +2469,9 @@ pub struct RunReport {
     /// A counter that rises while the node writes, as far as it is durable; 0 if none is stored.
     #[prost(uint64, tag = "4")]
     pub progress: u64,
+    /// The last points of the stored runs before this one, oldest first.
+    #[prost(message, repeated, tag = "5")]
+    pub earlier: ::prost::alloc::vec::Vec<RunReport>,
 }
 /// What is needed to compare a copy of a partition with the records in the object store.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3732,9 +3735,6 @@ pub struct GetFoundingStateRequest {
     /// Set by a metadata leader with a live majority: the ID of its member at the called address.
     #[prost(uint64, tag = "23")]
     pub claimed_node_id: u64,
-    /// The latest point that the caller knows of each other node's directory.
-    #[prost(message, repeated, tag = "24")]
-    pub peer_runs: ::prost::alloc::vec::Vec<RunReport>,
 }
 /// A node's identity and bootstrap state.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3779,9 +3779,6 @@ pub struct GetFoundingStateResponse {
     /// The latest point of the caller's directory that the node knows.
     #[prost(message, optional, tag = "26")]
     pub caller_run: ::core::option::Option<RunReport>,
-    /// The node has taken part in Raft on a directory that lacked its point in `peer_runs`.
-    #[prost(bool, tag = "27")]
-    pub has_voted_as_old_copy: bool,
 }
 /// The identity and addresses of a node that bootstraps or joins a cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5377,6 +5374,9 @@ pub struct PeerHello {
     /// The latest point of the receiver's directory that the sender knows.
     #[prost(message, optional, tag = "11")]
     pub receiver_run: ::core::option::Option<RunReport>,
+    /// What the sender knows of every directory, including its own.
+    #[prost(message, repeated, tag = "12")]
+    pub known_runs: ::prost::alloc::vec::Vec<RunReport>,
 }
 /// All pending messages from one node to another, coalesced across Raft groups.
 #[derive(Clone, PartialEq, ::prost::Message)]

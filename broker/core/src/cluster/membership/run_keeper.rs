@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_storage::{Runs, StorageError};
+use highwater_wire::feature_level;
 
 use super::runs::directory_id;
 use crate::cluster::node::Node;
@@ -49,19 +50,25 @@ impl<'a> RunKeeper<'a> {
     }
 
     async fn store(&mut self) {
-        let (runs, engine) = (&self.node.inner.runs, self.node.engine());
-        let syncs = engine.syncs_begun();
+        let (runs, syncs) = (&self.node.inner.runs, self.node.engine().syncs_begun());
         let next = runs.next(syncs != self.syncs);
         if next == self.stored {
             return;
         }
-        match engine.store_runs(next.clone()).await {
+        match self.write(next.clone()).await {
             Ok(()) => {
                 runs.set_stored(&next);
                 (self.stored, self.syncs) = (next, syncs);
             }
             Err(error) => tracing::debug!(%error, "cannot store this node's progress; will retry"),
         }
+    }
+
+    async fn write(&self, mut runs: Runs) -> Result<(), StorageError> {
+        if self.node.feature_level() < feature_level::PEER_RUNS {
+            runs.peers.values_mut().for_each(|runs| _ = runs.drain(..runs.len() - 1));
+        }
+        self.node.engine().store_runs(runs).await
     }
 
     /// Returns once the node may take part in Raft, as far as peers have contradicted its directory.
@@ -97,11 +104,8 @@ impl<'a> RunKeeper<'a> {
         inner.replicas.mark_incomplete(&groups).await?;
 
         let next = inner.runs.next_after_going_back(random_seed());
-        if inner.fences.is_checked() {
-            inner.runs.record_vote_without(next.floor);
-        }
         let (shared, boot_counter) = (node.clone(), next.floor + 1);
-        node.engine().store_runs(next.clone()).await?;
+        self.write(next.clone()).await?;
         // A start takes the counter from the runs, if this fails.
         if let Err(error) =
             node.run_blocking(move || shared.inner.membership.set_boot_counter(boot_counter)).await

@@ -2,7 +2,8 @@
 //!
 //! A node reports how far its current run is durable, and each peer remembers the latest report. A
 //! directory that only moves forward contains every point that it has reported. So if a peer knows
-//! one that the directory lacks, the directory is an older copy.
+//! one that the directory lacks, the directory is an older copy. Reports include the runs before, so
+//! two peers can also find that out while the node is down.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -33,8 +34,6 @@ pub(crate) struct RunHistory {
     runs: Mutex<Runs>,
     /// The highest boot counter of a run that peers know and this directory lacks, or 0.
     lost_run: AtomicU64,
-    /// This process has taken part in Raft while it lacked runs up to this boot counter.
-    voted_without: AtomicU64,
     /// Notified when something should be stored or resolved without delay.
     pub(crate) changed: Notify,
 }
@@ -52,39 +51,38 @@ impl RunHistory {
             directory: directory_id(incarnation),
             runs: Mutex::new(stored),
             lost_run: AtomicU64::new(0),
-            voted_without: AtomicU64::new(0),
             changed: Notify::new(),
         }
     }
 
+    pub(crate) fn boot_counter(&self) -> u64 {
+        current(&self.runs.lock()).boot_counter
+    }
+
     /// Returns the report of the current run.
     pub(crate) fn report(&self) -> RunReport {
-        to_report(self.directory, current(&self.runs.lock()))
+        to_report(self.directory, &self.runs.lock().own)
     }
 
     /// Returns the latest report from the directory with this incarnation.
     pub(crate) fn report_of(&self, incarnation: &str) -> Option<RunReport> {
         let directory = directory_id(incarnation);
-        self.runs.lock().peers.get(&directory).map(|run| to_report(directory, *run))
+        self.runs.lock().peers.get(&directory).map(|runs| to_report(directory, runs))
     }
 
-    /// Returns the latest report from each peer's directory.
-    pub(crate) fn peer_reports(&self) -> Vec<RunReport> {
-        self.runs.lock().peers.iter().map(|(directory, run)| to_report(*directory, *run)).collect()
+    /// Returns the latest report of every directory, including this one.
+    pub(crate) fn all_reports(&self) -> Vec<RunReport> {
+        let runs = self.runs.lock();
+        let all = runs.peers.iter().chain([(&self.directory, &runs.own)]);
+        all.map(|(directory, runs)| to_report(*directory, runs)).collect()
     }
 
-    /// Records that this process took part in Raft before it learned that it lacks runs up to `floor`.
-    pub(crate) fn record_vote_without(&self, floor: u64) {
-        self.voted_without.store(floor, Ordering::Release);
-    }
-
-    /// Whether this process, which takes part in Raft, has done so without its point among `reports`.
-    pub(crate) fn has_voted_without(&self, reports: &[RunReport]) -> bool {
-        let mut own = reports.iter().filter(|it| it.directory == self.directory).filter_map(to_run);
-        own.any(|run| {
-            lacks(&self.runs.lock(), run)
-                || run.boot_counter <= self.voted_without.load(Ordering::Acquire)
-        })
+    /// Whether `report` shows that two copies of a directory have run, one of which this node knew.
+    pub(crate) fn shows_fork(&self, report: &RunReport) -> bool {
+        let (runs, reported) = (self.runs.lock(), to_runs(report));
+        let own = (report.directory == self.directory).then_some(&runs.own);
+        let known = own.or_else(|| runs.peers.get(&report.directory));
+        known.is_some_and(|known| ran_without(known, &reported) || ran_without(&reported, known))
     }
 
     /// Remembers a peer's report. The peer must have passed [`Self::check`] for the previous one,
@@ -92,12 +90,13 @@ impl RunHistory {
     pub(crate) fn record(&self, report: &RunReport) {
         let Some(run) = to_run(report) else { return };
         let mut runs = self.runs.lock();
-        let known = runs.peers.entry(report.directory).or_default();
+        let remembered = runs.peers.entry(report.directory).or_default();
+        let known = remembered.last().copied().unwrap_or_default();
         if run.boot_counter > known.boot_counter {
             self.changed.notify_one();
         }
-        if (run.boot_counter, run.progress) > (known.boot_counter, known.progress) {
-            *known = run;
+        if (run.boot_counter, run.progress) >= (known.boot_counter, known.progress) {
+            *remembered = to_runs(report);
         }
     }
 
@@ -128,7 +127,7 @@ impl RunHistory {
 
     /// Whether the run `boot_counter` continues, and no peer has contradicted it.
     pub(crate) fn is_current(&self, boot_counter: u64) -> bool {
-        !self.has_gone_back() && self.report().boot_counter == boot_counter
+        !self.has_gone_back() && self.boot_counter() == boot_counter
     }
 
     /// Whether the directory has gone back at any time, or has forgotten its earliest runs.
@@ -161,12 +160,13 @@ impl RunHistory {
         runs
     }
 
-    /// Returns the runs to store after all replicas are marked: only a new one, with this `id`.
+    /// Returns the runs to store after all replicas are marked, which end in a new one with this `id`.
     pub(crate) fn next_after_going_back(&self, id: u64) -> Runs {
         let runs = self.runs.lock();
         let highest = current(&runs).boot_counter.max(self.lost_run.load(Ordering::Acquire));
         let floor = highest + COUNTERS_SKIPPED;
-        let own = vec![Run { boot_counter: floor + 1, id: id.max(1), progress: 1 }];
+        let mut own = runs.own.clone();
+        own.push(Run { boot_counter: floor + 1, id: id.max(1), progress: 1 });
         Runs { own, floor, is_restored: true, peers: runs.peers.clone() }
     }
 
@@ -200,13 +200,44 @@ fn lacks(runs: &Runs, reported: Run) -> bool {
     }
 }
 
-fn to_report(directory: u64, run: Run) -> RunReport {
-    RunReport { directory, boot_counter: run.boot_counter, run_id: run.id, progress: run.progress }
+/// Whether a directory with these `runs` has stored a run while it lacked one of the `other` points.
+fn ran_without(runs: &[Run], other: &[Run]) -> bool {
+    let stored = |runs: &[Run]| Vec::from_iter(runs.iter().copied().filter(|it| it.progress > 0));
+    let (runs, other) = (stored(runs), stored(other));
+    other.iter().any(|point| {
+        let started = runs.partition_point(|run| run.boot_counter <= point.boot_counter);
+        let Some(run) = runs[..started].last() else { return false };
+        let is_same_start = run.boot_counter == point.boot_counter;
+        // A run that follows skipped counters has given up its replicas.
+        let next =
+            runs.get(started).filter(|it| it.boot_counter <= run.boot_counter + COUNTERS_SKIPPED);
+        (is_same_start && run.id != point.id)
+            || (next.is_some() && (!is_same_start || run.progress < point.progress))
+    })
+}
+
+/// Reports the last of `runs`, with the stored ones before it.
+fn to_report(directory: u64, runs: &[Run]) -> RunReport {
+    let point = |&Run { boot_counter, id: run_id, progress }: &Run| RunReport {
+        boot_counter,
+        run_id,
+        progress,
+        ..RunReport::default()
+    };
+    let (last, earlier) = runs.split_last().expect("a report has a run");
+    let stored = earlier.iter().rev().filter(|run| run.progress > 0);
+    let mut earlier = Vec::from_iter(stored.take(Runs::PEER_RUNS_MAX - 1).map(point));
+    earlier.reverse();
+    RunReport { directory, earlier, ..point(last) }
+}
+
+fn to_runs(report: &RunReport) -> Vec<Run> {
+    report.earlier.iter().chain([report]).filter_map(to_run).collect()
 }
 
 /// Returns `None` for numbers that no node reports, and that could not be stored.
 fn to_run(report: &RunReport) -> Option<Run> {
-    let RunReport { directory, boot_counter, run_id, progress } = *report;
+    let RunReport { directory, boot_counter, run_id, progress, .. } = *report;
     let is_valid = directory >> Runs::KEY_BITS == 0 && boot_counter >> (Runs::KEY_BITS - 1) == 0;
     is_valid.then_some(Run { boot_counter, id: run_id, progress })
 }
@@ -228,6 +259,10 @@ mod tests {
         past: Vec<RunReport>,
     }
 
+    fn point(report: RunReport) -> RunReport {
+        RunReport { earlier: Vec::new(), ..report }
+    }
+
     impl Directory {
         fn start(&mut self, id: u64) -> RunHistory {
             let history = RunHistory::begin(NAME, self.runs.clone(), self.boot_counter + 1, id);
@@ -238,7 +273,7 @@ mod tests {
         fn store(&mut self, history: &RunHistory, runs: Runs) {
             history.set_stored(&runs);
             self.runs = runs;
-            self.past.push(history.report());
+            self.past.push(point(history.report()));
         }
     }
 
@@ -263,7 +298,7 @@ mod tests {
                     4..7 => directory.store(&own, own.next(random.random())),
                     _ => {
                         let peer = &peers[random.random_range(0..peers.len())];
-                        if let Some(known) = peer.report_of(NAME) {
+                        if let Some(known) = peer.report_of(NAME).map(point) {
                             own.check(&known);
                             let is_lost = known.progress > 0 && !directory.past.contains(&known);
                             assert!(
@@ -279,6 +314,10 @@ mod tests {
                         if !own.has_gone_back() {
                             peer.record(&own.report());
                         }
+                        assert!(
+                            was_restored || !see_fork(&peers),
+                            "A2: false fork\nseed {seed} fails"
+                        );
                     }
                 }
             }
@@ -292,6 +331,42 @@ mod tests {
             }
         }
         assert!(detections > 500, "{detections}");
+    }
+
+    fn see_fork([first, second]: &[RunHistory; 2]) -> bool {
+        let sees = |own: &RunHistory, other: &RunHistory| {
+            other.report_of(NAME).is_some_and(|report| own.shows_fork(&report))
+        };
+        assert_eq!(sees(first, second), sees(second, first));
+        sees(first, second)
+    }
+
+    #[test]
+    fn peers_see_a_fork_exactly_if_the_old_copy_has_run_before_it_gave_up_its_replicas() {
+        let cases = (0..4).flat_map(|lost| (0..4).map(move |old| (lost, old)));
+        for ((lost_starts, old_starts), gives_up) in cases.flat_map(|it| [(it, false), (it, true)])
+        {
+            let peers = [1, 2].map(|id| RunHistory::begin("peer", Runs::default(), 1, id));
+            let (mut directory, mut ids) = (Directory::default(), 1..);
+            let mut run = |directory: &mut Directory| {
+                let own = directory.start(ids.next().unwrap());
+                directory.store(&own, own.next(true));
+                own
+            };
+            let own = run(&mut directory);
+            let mut snapshot = directory.clone();
+            directory.store(&own, own.next(true));
+            peers[0].record(&own.report());
+            (0..lost_starts).for_each(|_| peers[0].record(&run(&mut directory).report()));
+            (0..old_starts).for_each(|_| peers[1].record(&run(&mut snapshot).report()));
+            if gives_up {
+                let own = snapshot.start(99);
+                own.check(&peers[0].report_of(NAME).unwrap());
+                snapshot.store(&own, own.next_after_going_back(100));
+                peers[1].record(&own.report());
+            }
+            assert_eq!(see_fork(&peers), old_starts > 0, "{lost_starts} {old_starts} {gives_up}");
+        }
     }
 
     #[test]
@@ -310,7 +385,7 @@ mod tests {
         for id in 1..=OWN_RUNS_MAX as u64 + 2 {
             let own = directory.start(id);
             directory.store(&own, own.next(true));
-            own.check(first.get_or_insert(own.report()));
+            own.check(first.get_or_insert_with(|| own.report()));
             assert!(!own.has_gone_back() && directory.runs.own.len() <= OWN_RUNS_MAX);
         }
     }

@@ -89,9 +89,8 @@ impl Node {
             seeds: self.inner.config.seeds.clone(),
             cluster_id: self.inner.membership.cluster_id(),
             member: Some(self.own_member()),
-            boot_counter: self.inner.runs.report().boot_counter,
+            boot_counter: self.inner.runs.boot_counter(),
             claimed_node_id: 0,
-            peer_runs: self.inner.runs.peer_reports(),
         }
     }
 

@@ -132,7 +132,7 @@ impl Node {
         let uptime_ms = u64::try_from(self.inner.peers.uptime().as_millis()).ok();
         NodeStatus {
             uptime_ms: uptime_ms.filter(|_| !board.has_founded.load(Ordering::Relaxed)),
-            boot_counter: self.inner.runs.report().boot_counter,
+            boot_counter: self.inner.runs.boot_counter(),
             is_stopping: self.is_stop_announced(),
             cannot_create_replicas: (self.inner.deps.metrics.findings())
                 .has(Kind::CannotCreateReplicas),

@@ -61,10 +61,7 @@ impl Fencing<'_> {
             if new.is_empty() {
                 break;
             }
-            if self.fetch_peer_states(new).await.iter().any(|it| it.has_voted_as_old_copy) {
-                // A leader that such a node has elected may lack what both had acknowledged.
-                self.node.engine().defend_logs();
-            }
+            self.fetch_peer_states(new).await;
         }
     }
 

@@ -90,6 +90,7 @@ pub(in crate::replica) fn new_worker(
         liveness: Liveness::default(),
         election_ticks: config.election_ticks,
         feature_level: highwater_wire::feature_level::MIN,
+        defends_logs: false,
         ticks: 0,
         shared_ticks: Arc::default(),
         quarantines: Arc::default(),

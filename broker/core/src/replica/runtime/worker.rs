@@ -98,6 +98,8 @@ pub struct Worker {
     pub(crate) liveness: Liveness,
     pub election_ticks: u32,
     pub feature_level: u32,
+    /// See `Engine::defend_logs`.
+    pub defends_logs: bool,
     pub(crate) ticks: u64,
     /// A copy of `ticks` for other threads.
     pub(crate) shared_ticks: Arc<AtomicU64>,

@@ -79,7 +79,10 @@ impl Worker {
             Input::Remove { group, done } => self.remove(group, done),
             Input::Configure { group, settings } => self.configure(group, settings),
             Input::FeatureLevel(level) => self.set_feature_level(level),
-            Input::DefendLogs => self.replicas.values_mut().for_each(|it| it.core.defend_log()),
+            Input::DefendLogs => {
+                self.defends_logs = true;
+                self.replicas.values_mut().for_each(|it| it.core.defend_log());
+            }
             Input::RetentionDeadline(deadline) => self.retention_deadline = deadline,
             Input::Stop => return ControlFlow::Break(()),
         }
@@ -219,6 +222,9 @@ impl Worker {
         let group = replica.shared.group;
         self.awake.remove(&group);
         replica.core.set_feature_level(self.feature_level);
+        if self.defends_logs {
+            replica.core.defend_log();
+        }
         self.replicas.insert(group, replica);
         self.with_core(group, Core::start);
     }

@@ -8,6 +8,7 @@ mod feature_level;
 mod file_access;
 mod mirror;
 mod queue;
+mod reason;
 mod schema;
 mod transaction;
 
@@ -22,6 +23,7 @@ pub(crate) use self::file_access::data_dir_advice;
 pub use self::file_access::read_advice;
 pub use self::mirror::MirrorErrorKind;
 pub use self::queue::QueueErrorKind;
+pub use self::reason::Reason;
 pub use self::schema::SchemaErrorKind;
 pub use self::transaction::TransactionErrorKind;
 use crate::ids::NodeId;
@@ -381,49 +383,49 @@ impl BrokerError {
     }
 
     /// The machine-readable reason, part of the wire contract.
-    pub fn reason(&self) -> &'static str {
+    pub fn reason(&self) -> Reason {
         match self {
-            Self::UnknownTopic { .. } => "UNKNOWN_TOPIC",
-            Self::UnknownPartition { .. } => "UNKNOWN_PARTITION",
-            Self::TopicIdMismatch { .. } => "TOPIC_ID_MISMATCH",
-            Self::NotLeader { .. } => "NOT_LEADER",
-            Self::OutcomeUnknown { .. } => "OUTCOME_UNKNOWN",
-            Self::InvalidBatch(_) => "INVALID_BATCH",
-            Self::TooLarge { .. } => "TOO_LARGE",
-            Self::OutOfOrderSequence { .. } => "OUT_OF_ORDER_SEQUENCE",
-            Self::ProducerFenced { .. } => "PRODUCER_FENCED",
-            Self::UnknownProducer { .. } => "UNKNOWN_PRODUCER",
+            Self::UnknownTopic { .. } => Reason::UnknownTopic,
+            Self::UnknownPartition { .. } => Reason::UnknownPartition,
+            Self::TopicIdMismatch { .. } => Reason::TopicIdMismatch,
+            Self::NotLeader { .. } => Reason::NotLeader,
+            Self::OutcomeUnknown { .. } => Reason::OutcomeUnknown,
+            Self::InvalidBatch(_) => Reason::InvalidBatch,
+            Self::TooLarge { .. } => Reason::TooLarge,
+            Self::OutOfOrderSequence { .. } => Reason::OutOfOrderSequence,
+            Self::ProducerFenced { .. } => Reason::ProducerFenced,
+            Self::UnknownProducer { .. } => Reason::UnknownProducer,
             Self::Condition(error) => error.reason(),
             Self::Transaction { kind, .. } => kind.reason(),
             Self::Queue { kind, .. } => kind.reason(),
             Self::Schema { kind, .. } => kind.reason(),
             Self::Mirror { kind, .. } => kind.reason(),
-            Self::RemoteUnavailable { .. } | Self::NotCached { .. } => "REMOTE_UNAVAILABLE",
-            Self::UnknownSchedule { .. } => "UNKNOWN_SCHEDULE",
-            Self::TooLate { .. } => "TOO_LATE",
-            Self::BeyondHorizon { .. } => "BEYOND_HORIZON",
-            Self::OffsetOutOfRange { .. } => "OFFSET_OUT_OF_RANGE",
-            Self::FencedLeaderEpoch { .. } => "FENCED_LEADER_EPOCH",
-            Self::NotCoordinator { .. } => "NOT_COORDINATOR",
-            Self::UnknownGroup { .. } => "UNKNOWN_GROUP",
-            Self::GroupNotEmpty { .. } => "GROUP_NOT_EMPTY",
-            Self::MemberFenced { .. } => "MEMBER_FENCED",
-            Self::UnknownInstance { .. } => "UNKNOWN_INSTANCE",
-            Self::NoResponders { .. } => "NO_RESPONDERS",
-            Self::Busy { .. } => "BUSY",
-            Self::ResponderLost { .. } => "RESPONDER_LOST",
-            Self::NoAnswer { .. } => "DEADLINE_EXCEEDED",
-            Self::Overloaded { .. } | Self::Capacity { .. } => "OVERLOADED",
-            Self::DiskFull => "DISK_FULL",
-            Self::Quarantined { .. } => "QUARANTINED",
-            Self::NotReady { .. } => "NOT_READY",
-            Self::Timeout { .. } => "TIMEOUT",
-            Self::TopicExists { .. } => "TOPIC_EXISTS",
-            Self::InvalidArgument { .. } | Self::Argument { .. } => "INVALID_ARGUMENT",
-            Self::Unimplemented { .. } => "UNIMPLEMENTED",
-            Self::NotAuthenticated { .. } => "NOT_AUTHENTICATED",
-            Self::NotAllowed { .. } => "NOT_ALLOWED",
-            Self::Internal(_) => "INTERNAL",
+            Self::RemoteUnavailable { .. } | Self::NotCached { .. } => Reason::RemoteUnavailable,
+            Self::UnknownSchedule { .. } => Reason::UnknownSchedule,
+            Self::TooLate { .. } => Reason::TooLate,
+            Self::BeyondHorizon { .. } => Reason::BeyondHorizon,
+            Self::OffsetOutOfRange { .. } => Reason::OffsetOutOfRange,
+            Self::FencedLeaderEpoch { .. } => Reason::FencedLeaderEpoch,
+            Self::NotCoordinator { .. } => Reason::NotCoordinator,
+            Self::UnknownGroup { .. } => Reason::UnknownGroup,
+            Self::GroupNotEmpty { .. } => Reason::GroupNotEmpty,
+            Self::MemberFenced { .. } => Reason::MemberFenced,
+            Self::UnknownInstance { .. } => Reason::UnknownInstance,
+            Self::NoResponders { .. } => Reason::NoResponders,
+            Self::Busy { .. } => Reason::Busy,
+            Self::ResponderLost { .. } => Reason::ResponderLost,
+            Self::NoAnswer { .. } => Reason::DeadlineExceeded,
+            Self::Overloaded { .. } | Self::Capacity { .. } => Reason::Overloaded,
+            Self::DiskFull => Reason::DiskFull,
+            Self::Quarantined { .. } => Reason::Quarantined,
+            Self::NotReady { .. } => Reason::NotReady,
+            Self::Timeout { .. } => Reason::Timeout,
+            Self::TopicExists { .. } => Reason::TopicExists,
+            Self::InvalidArgument { .. } | Self::Argument { .. } => Reason::InvalidArgument,
+            Self::Unimplemented { .. } => Reason::Unimplemented,
+            Self::NotAuthenticated { .. } => Reason::NotAuthenticated,
+            Self::NotAllowed { .. } => Reason::NotAllowed,
+            Self::Internal(_) => Reason::Internal,
         }
     }
 

@@ -591,7 +591,8 @@ impl Metrics {
     }
 
     /// Counts a batch that failed.
-    pub fn produce_failed(&self, reason: &'static str) {
+    pub fn produce_failed(&self, reason: impl Into<&'static str>) {
+        let reason = reason.into();
         self.produce_failures.get_or_create(&ReasonLabels { reason }).inc();
     }
 

@@ -1,12 +1,12 @@
 //! Retries a request until it reaches a leader, for every feature and protocol (ADR 71).
 //!
-//! The caller supplies one attempt, which runs on this node or is forwarded once. The reason of its
-//! error decides what follows:
+//! [`Node::call_leader`] runs each attempt on this node, or forwards it once. The reason of its error
+//! decides what follows:
 //!
 //! | reason | the attempt | it is repeated |
 //! | --- | --- | --- |
 //! | `NOT_LEADER` | had no effect | always |
-//! | `NOT_READY` | had no effect | unless [`RetryMode::AtMostOnce`] |
+//! | `NOT_READY` | had no effect | unless the mode is `AtMostOnce` or `ReadOnce` |
 //! | `OUTCOME_UNKNOWN`, `NOT_COORDINATOR` | may have had an effect | likewise |
 //! | any other | was decided | never |
 //!
@@ -16,13 +16,16 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::call_error::{CallError, from_leader, from_peer};
+use super::peer::{PeerCalls, PeerError};
 use super::{Node, NodeId, SharedView};
 use crate::backoff::Backoff;
 use crate::env::Clock;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::findings::{Finding, Kind, Step, THIS_NODE};
 
 /// The time limit of a request.
@@ -39,8 +42,10 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_m
 /// Whether a request can be repeated. The text names its recipient in errors.
 #[derive(Clone, Copy, Debug)]
 pub enum RetryMode {
-    /// A request that must not run twice, or whose caller retries it.
+    /// A write that must not run twice.
     AtMostOnce,
+    /// A read, or another harmless request, whose caller retries it.
+    ReadOnce,
     /// A read, or another request whose unnoticed success is harmless.
     Read(&'static str),
     /// A read whose attempt can wait at the leader until the deadline.
@@ -49,14 +54,41 @@ pub enum RetryMode {
     IdempotentWrite(&'static str),
 }
 
+impl RetryMode {
+    /// Converts the error of a forwarded attempt. Without a response, a write's outcome is unknown.
+    pub fn error(self, error: PeerError) -> CallError {
+        match self {
+            Self::AtMostOnce | Self::IdempotentWrite(_) => from_leader(error),
+            Self::ReadOnce | Self::Read(_) | Self::LongPoll(_) => from_peer(error),
+        }
+    }
+}
+
+/// Sends a request to the node at an address.
+pub trait Forward<T>:
+    for<'a> Fn(&'a dyn PeerCalls, &'a str) -> BoxFuture<'a, Result<T, PeerError>>
+{
+}
+
+impl<T, F> Forward<T> for F where
+    F: for<'a> Fn(&'a dyn PeerCalls, &'a str) -> BoxFuture<'a, Result<T, PeerError>>
+{
+}
+
 /// The error of one attempt.
 pub trait AttemptError: From<BrokerError> + Display {
-    /// Returns the reason code, as in [`BrokerError::reason`].
-    fn reason(&self) -> &str;
+    /// Returns the reason code.
+    fn reason(&self) -> Reason;
 }
 
 impl AttemptError for BrokerError {
-    fn reason(&self) -> &str {
+    fn reason(&self) -> Reason {
+        Self::reason(self)
+    }
+}
+
+impl AttemptError for CallError {
+    fn reason(&self) -> Reason {
         Self::reason(self)
     }
 }
@@ -135,17 +167,17 @@ impl Retries<'_> {
 
     /// Waits for the next attempt, or returns the request's error if there is none.
     pub async fn back_off<E: AttemptError>(&mut self, error: E) -> Result<(), E> {
-        let is_lost = matches!(error.reason(), "OUTCOME_UNKNOWN" | "NOT_COORDINATOR");
+        let is_lost = matches!(error.reason(), Reason::OutcomeUnknown | Reason::NotCoordinator);
         let recipient = match (self.mode, error.reason()) {
-            (_, "NOT_LEADER") => "the leader",
+            (_, Reason::NotLeader) => "the leader",
             (
                 RetryMode::Read(name)
                 | RetryMode::LongPoll(name)
                 | RetryMode::IdempotentWrite(name),
                 reason,
-            ) if is_lost || reason == "NOT_READY" => name,
+            ) if is_lost || reason == Reason::NotReady => name,
             // This error comes before the leader looks for an earlier attempt.
-            (_, "DISK_FULL") if self.may_have_written => {
+            (_, Reason::DiskFull) if self.may_have_written => {
                 return Err(BrokerError::OutcomeUnknown { why: "the leader's disk is full" }.into());
             }
             _ => return Err(error),
@@ -173,7 +205,9 @@ impl Retries<'_> {
     fn reserve(&self, is_lost: bool) -> Duration {
         if self.may_have_written || matches!(self.mode, RetryMode::LongPoll(_)) {
             Duration::ZERO
-        } else if self.deadline.has_caller_timeout || matches!(self.mode, RetryMode::AtMostOnce) {
+        } else if self.deadline.has_caller_timeout
+            || matches!(self.mode, RetryMode::AtMostOnce | RetryMode::ReadOnce)
+        {
             // This node may be cut off, so leave the client time to try another.
             self.deadline.limit / 2
         } else {
@@ -238,7 +272,26 @@ impl Node {
         }
     }
 
-    /// Repeats `attempt` while it fails with `NOT_LEADER`.
+    /// Serves a request with `local`. If that names another node as the leader or coordinator, sends
+    /// it there with `forward`. Retries as `mode` allows.
+    pub async fn call_leader<T, E: Into<CallError>, F: Future<Output = Result<T, E>>>(
+        &self,
+        mode: RetryMode,
+        deadline: Option<Deadline>,
+        local: impl Fn() -> F,
+        forward: impl Forward<T>,
+    ) -> Result<T, CallError> {
+        let attempt = || async {
+            let address = match local().await.map_err(Into::into) {
+                Err(CallError::Local(error)) => self.forwarding_address(error)?,
+                outcome => return outcome,
+            };
+            forward(&*self.inner.deps.calls, &address).await.map_err(|error| mode.error(error))
+        };
+        self.retries(mode, deadline).run(attempt).await
+    }
+
+    /// Repeats `attempt`, which chooses a node itself, while it fails with `NOT_LEADER`.
     pub async fn retry_at_leader<T, E: AttemptError, F>(
         &self,
         attempt: impl Fn() -> F,
@@ -253,7 +306,10 @@ impl Node {
     /// the error.
     pub fn forwarding_address(&self, error: BrokerError) -> Result<String, BrokerError> {
         match error {
-            BrokerError::NotLeader { leader: Some(leader) } if leader != self.id() => {
+            BrokerError::NotLeader { leader: Some(leader) }
+            | BrokerError::NotCoordinator { leader: Some(leader) }
+                if leader != self.id() =>
+            {
                 self.internal_address_of(leader)
             }
             error => Err(error),
@@ -367,7 +423,7 @@ mod tests {
             let next = Cell::new(0_usize);
             let attempt = || self.attempt(steps[next.replace(next.get() + 1).min(steps.len() - 1)]);
             let result = retries.run_with_timeout(ATTEMPT_TIMEOUT, attempt).await;
-            result.map_or_else(|error| error.reason(), |()| "OK")
+            result.map_or_else(|error| error.reason().as_str(), |()| "OK")
         }
     }
 

@@ -49,7 +49,7 @@ use super::view::topics::Topics;
 use super::view::{PartitionView, TopicView};
 use super::{GroupId, NodeId, ReplicaId};
 use crate::access::Access;
-use crate::error::{BrokerError, CapacityLimit};
+use crate::error::{BrokerError, CapacityLimit, Reason};
 use crate::replica::StateMachine;
 use crate::shared_map::SharedMap;
 
@@ -206,7 +206,7 @@ impl Metadata {
             Some(Command::ChangeRemoteOwnership(change)) => {
                 let Some(change) = OwnershipChange::from_proto(change) else {
                     return rejected(
-                        "INVALID_ARGUMENT",
+                        Reason::InvalidArgument,
                         "this version does not support the change",
                     );
                 };
@@ -219,7 +219,7 @@ impl Metadata {
                 }
                 MetadataOutcome::default()
             }
-            None => rejected("INVALID_ARGUMENT", "this version does not support the command"),
+            None => rejected(Reason::InvalidArgument, "this version does not support the command"),
         }
     }
 
@@ -239,7 +239,10 @@ impl Metadata {
             if topic.id == create.id {
                 return MetadataOutcome::default();
             }
-            return rejected("TOPIC_EXISTS", &format!("topic '{}' already exists", create.name));
+            return rejected(
+                Reason::TopicExists,
+                &format!("topic '{}' already exists", create.name),
+            );
         }
         if create.is_automatic && !self.may_auto_create(&create.name) {
             return unknown_topic(&create.name);
@@ -337,7 +340,7 @@ impl Metadata {
         let has_id = self.feature_level >= replay::CHECKED_COMMANDS && !update.id.is_empty();
         if has_id && self.topics.get(&update.name).is_some_and(|topic| topic.id != update.id) {
             let message = format!("topic '{}' was deleted and created again", update.name);
-            return rejected("UNKNOWN_TOPIC", &message);
+            return rejected(Reason::UnknownTopic, &message);
         }
         let Some(topic) = self.topics.get(&update.name) else {
             return unknown_topic(&update.name);
@@ -435,7 +438,7 @@ impl Metadata {
         let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
         if nodes.is_empty() || distinct.len() != nodes.len() {
             return rejected(
-                "INVALID_ARGUMENT",
+                Reason::InvalidArgument,
                 "a partition needs at least one node, and no node may be listed twice",
             );
         }
@@ -524,7 +527,7 @@ impl Metadata {
 
     fn grant_lease(&mut self, index: u64, grant: &internal::GrantLease) -> MetadataOutcome {
         let Some(instance) = &grant.instance else {
-            return rejected("INVALID_ARGUMENT", "the lease does not specify an instance");
+            return rejected(Reason::InvalidArgument, "the lease does not specify an instance");
         };
         match Arc::make_mut(&mut self.registry).grant(instance, index) {
             Ok(()) => MetadataOutcome::default(),
@@ -674,7 +677,10 @@ fn partition_view(image: &PartitionImage) -> PartitionView {
 }
 
 fn unknown_group(group: GroupId) -> MetadataOutcome {
-    rejected("INVALID_ARGUMENT", &format!("Raft group {group} does not belong to any partition"))
+    rejected(
+        Reason::InvalidArgument,
+        &format!("Raft group {group} does not belong to any partition"),
+    )
 }
 
 /// Encodes a command's result. `commands::outcome_to_result` decodes it.
@@ -686,7 +692,7 @@ pub(super) fn outcome(result: Result<(), BrokerError>) -> MetadataOutcome {
             MetadataOutcome { field: field.clone(), ..rejected(kind.code(), why) }
         }
         BrokerError::InvalidArgument { field, why } => {
-            MetadataOutcome { field: field.clone(), ..rejected("INVALID_ARGUMENT", why) }
+            MetadataOutcome { field: field.clone(), ..rejected(Reason::InvalidArgument, why) }
         }
         BrokerError::Capacity { kind: CapacityLimit::Queues, limit } => {
             rejected("TOO_MANY_QUEUES", limit)
@@ -694,21 +700,21 @@ pub(super) fn outcome(result: Result<(), BrokerError>) -> MetadataOutcome {
         BrokerError::Capacity { kind: CapacityLimit::TopicQueues, limit } => {
             rejected("TOO_MANY_TOPIC_QUEUES", limit)
         }
-        BrokerError::NotReady { why } => rejected("NOT_READY", why),
+        BrokerError::NotReady { why } => rejected(Reason::NotReady, why),
         _ => rejected(error.reason(), &error.to_string()),
     }
 }
 
-fn rejected(reason: &str, message: &str) -> MetadataOutcome {
+fn rejected(reason: impl Into<&'static str>, message: &str) -> MetadataOutcome {
     MetadataOutcome {
-        reason: reason.to_owned(),
+        reason: reason.into().to_owned(),
         message: message.to_owned(),
         ..MetadataOutcome::default()
     }
 }
 
 fn unknown_topic(name: &str) -> MetadataOutcome {
-    rejected("UNKNOWN_TOPIC", &format!("topic '{name}' does not exist"))
+    rejected(Reason::UnknownTopic, &format!("topic '{name}' does not exist"))
 }
 
 /// The state machine that the engine drives: applies commands and publishes each new state.
@@ -737,7 +743,9 @@ impl StateMachine for MetadataMachine {
         let before = self.state.counters();
         let mut outcome = match MetadataCommand::decode(command.clone()) {
             Ok(command) => self.state.apply_checked(index, &command),
-            Err(error) => rejected("INVALID_ARGUMENT", &format!("undecodable command: {error}")),
+            Err(error) => {
+                rejected(Reason::InvalidArgument, &format!("undecodable command: {error}"))
+            }
         };
         self.state.applied_index = self.state.id_floor + index;
         self.state.check_invariants(before);

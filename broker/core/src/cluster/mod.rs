@@ -4,6 +4,7 @@
 //! [`Node`] is the entry point. This module depends on neither the record format nor gRPC: it
 //! reaches peers through the traits in [`peer`].
 
+pub mod call_error;
 mod deleted_topics;
 mod events;
 mod fan_out;

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use highwater_wire::{internal, v1};
 
 use super::NodeId;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 
 /// Who a node is, and what it knows of its cluster's members, fences and deletions.
 pub(crate) type PeerState = internal::GetFoundingStateResponse;
@@ -23,13 +23,13 @@ pub enum PeerError {
         /// The transport's error.
         why: String,
     },
-    /// The node returned an error; `reason` is as in [`BrokerError::reason`].
+    /// The node returned an error.
     #[error("{address} refused: {message} ({reason})")]
     Refused {
         /// The node's address.
         address: String,
         /// The machine-readable reason code.
-        reason: String,
+        reason: Reason,
         /// The human-readable message.
         message: String,
         /// Details that accompany the reason.

@@ -1,5 +1,7 @@
 //! The ways in which a conditional batch fails. Nothing was written in any of them.
 
+use super::Reason;
+
 /// Why a conditional batch was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -53,13 +55,13 @@ pub enum ConditionError {
 }
 
 impl ConditionError {
-    pub fn reason(&self) -> &'static str {
+    pub fn reason(&self) -> Reason {
         match self {
-            Self::WrongOffset { .. } => "WRONG_OFFSET",
-            Self::WriterFenced { .. } => "WRITER_FENCED",
-            Self::UnknownFence { .. } => "UNKNOWN_FENCE",
-            Self::IdReused { .. } | Self::ContentsDiffer => "ID_REUSED",
-            Self::SeveralPartitions(..) => "SEVERAL_PARTITIONS",
+            Self::WrongOffset { .. } => Reason::WrongOffset,
+            Self::WriterFenced { .. } => Reason::WriterFenced,
+            Self::UnknownFence { .. } => Reason::UnknownFence,
+            Self::IdReused { .. } | Self::ContentsDiffer => Reason::IdReused,
+            Self::SeveralPartitions(..) => Reason::SeveralPartitions,
         }
     }
 }

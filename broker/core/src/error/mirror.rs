@@ -2,7 +2,7 @@
 
 use highwater_wire::typed::excerpt;
 
-use super::BrokerError;
+use super::{BrokerError, Reason};
 
 /// Why a request for a mirror or a mirrored topic failed. Each needs an operator's action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,17 +41,17 @@ impl MirrorErrorKind {
         }
     }
 
-    pub fn from_reason(reason: &str) -> Option<Self> {
+    pub fn from_reason(reason: Reason) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.reason() == reason)
     }
 
-    pub fn reason(self) -> &'static str {
+    pub fn reason(self) -> Reason {
         match self {
-            Self::ReadOnlyTopic => "READ_ONLY_TOPIC",
-            Self::Unknown => "UNKNOWN_MIRROR",
-            Self::Exists => "MIRROR_EXISTS",
-            Self::PromoteRefused => "PROMOTE_REFUSED",
-            Self::Active => "MIRROR_ACTIVE",
+            Self::ReadOnlyTopic => Reason::ReadOnlyTopic,
+            Self::Unknown => Reason::UnknownMirror,
+            Self::Exists => Reason::MirrorExists,
+            Self::PromoteRefused => Reason::PromoteRefused,
+            Self::Active => Reason::MirrorActive,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use highwater_wire::typed::excerpt;
 
-use super::BrokerError;
+use super::{BrokerError, Reason};
 
 /// Why a request for a queue failed. Retrying does not help with any of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,13 +44,13 @@ impl QueueErrorKind {
         }
     }
 
-    pub fn reason(self) -> &'static str {
+    pub fn reason(self) -> Reason {
         match self {
-            Self::Unknown => "UNKNOWN_QUEUE",
-            Self::Exists => "QUEUE_EXISTS",
-            Self::TopicDeleted => "QUEUE_TOPIC_DELETED",
-            Self::StaleReceipt => "STALE_RECEIPT",
-            Self::Mismatch => "QUEUE_MISMATCH",
+            Self::Unknown => Reason::UnknownQueue,
+            Self::Exists => Reason::QueueExists,
+            Self::TopicDeleted => Reason::QueueTopicDeleted,
+            Self::StaleReceipt => Reason::StaleReceipt,
+            Self::Mismatch => Reason::QueueMismatch,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use highwater_schemas::SchemaError;
 
-use super::BrokerError;
+use super::{BrokerError, Reason};
 
 /// Why a request to the schema registry failed. Retrying does not help with any of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,26 +62,26 @@ impl SchemaErrorKind {
     }
 
     /// Returns the kind of a local or forwarded error.
-    pub fn from_reason(reason: &str) -> Option<Self> {
+    pub fn from_reason(reason: Reason) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.reason() == reason)
     }
 
-    pub fn reason(self) -> &'static str {
+    pub fn reason(self) -> Reason {
         match self {
-            Self::UnknownSubject => "UNKNOWN_SUBJECT",
-            Self::UnknownVersion => "UNKNOWN_SCHEMA_VERSION",
-            Self::UnknownSchema => "UNKNOWN_SCHEMA",
-            Self::SubjectDeleted => "SUBJECT_DELETED",
-            Self::SubjectNotDeleted => "SUBJECT_NOT_DELETED",
-            Self::VersionDeleted => "SCHEMA_VERSION_DELETED",
-            Self::VersionNotDeleted => "SCHEMA_VERSION_NOT_DELETED",
-            Self::Incompatible => "INCOMPATIBLE_SCHEMA",
-            Self::InvalidSchema => "INVALID_SCHEMA",
-            Self::InvalidVersion => "INVALID_SCHEMA_VERSION",
-            Self::InvalidSubject => "INVALID_SUBJECT",
-            Self::NotPermitted => "SCHEMA_OPERATION_NOT_PERMITTED",
-            Self::Referenced => "SCHEMA_REFERENCED",
-            Self::TooLarge => "SCHEMA_TOO_LARGE",
+            Self::UnknownSubject => Reason::UnknownSubject,
+            Self::UnknownVersion => Reason::UnknownSchemaVersion,
+            Self::UnknownSchema => Reason::UnknownSchema,
+            Self::SubjectDeleted => Reason::SubjectDeleted,
+            Self::SubjectNotDeleted => Reason::SubjectNotDeleted,
+            Self::VersionDeleted => Reason::SchemaVersionDeleted,
+            Self::VersionNotDeleted => Reason::SchemaVersionNotDeleted,
+            Self::Incompatible => Reason::IncompatibleSchema,
+            Self::InvalidSchema => Reason::InvalidSchema,
+            Self::InvalidVersion => Reason::InvalidSchemaVersion,
+            Self::InvalidSubject => Reason::InvalidSubject,
+            Self::NotPermitted => Reason::SchemaOperationNotPermitted,
+            Self::Referenced => Reason::SchemaReferenced,
+            Self::TooLarge => Reason::SchemaTooLarge,
         }
     }
 }

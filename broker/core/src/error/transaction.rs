@@ -1,6 +1,6 @@
 //! The ways in which a transactional request fails.
 
-use super::BrokerError;
+use super::{BrokerError, Reason};
 
 /// Why a transactional request failed. Each protocol has its own code for each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,18 +58,18 @@ impl TransactionErrorKind {
         }
     }
 
-    pub(super) fn reason(self) -> &'static str {
+    pub(super) fn reason(self) -> Reason {
         match self {
-            Self::Unknown => "UNKNOWN_TRANSACTION",
-            Self::Fenced => "PRODUCER_FENCED",
-            Self::Aborted => "TRANSACTION_ABORTED",
-            Self::InvalidState => "INVALID_TRANSACTION_STATE",
-            Self::Concurrent | Self::CoordinatorUnavailable => "NOT_READY",
-            Self::InvalidTimeout => "INVALID_TRANSACTION_TIMEOUT",
-            Self::TooManyPartitions => "TOO_LARGE",
-            Self::TooManyOpen => "OVERLOADED",
-            Self::CoordinatorFenced => "NOT_COORDINATOR",
-            Self::SequenceReused => "OUT_OF_ORDER_SEQUENCE",
+            Self::Unknown => Reason::UnknownTransaction,
+            Self::Fenced => Reason::ProducerFenced,
+            Self::Aborted => Reason::TransactionAborted,
+            Self::InvalidState => Reason::InvalidTransactionState,
+            Self::Concurrent | Self::CoordinatorUnavailable => Reason::NotReady,
+            Self::InvalidTimeout => Reason::InvalidTransactionTimeout,
+            Self::TooManyPartitions => Reason::TooLarge,
+            Self::TooManyOpen => Reason::Overloaded,
+            Self::CoordinatorFenced => Reason::NotCoordinator,
+            Self::SequenceReused => Reason::OutOfOrderSequence,
         }
     }
 

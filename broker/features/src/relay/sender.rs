@@ -13,7 +13,7 @@ use super::Outcome;
 use crate::cluster::peer::{PeerCalls, PeerError};
 use crate::cluster::topic_config::TimestampPolicy;
 use crate::cluster::{GroupId, Node};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::metrics::Metrics;
 use crate::replica::{Conditions, MaySync, PartitionHandle, RelayOwner};
 
@@ -62,7 +62,7 @@ impl RelaySender {
         };
         let forwarded = self.calls.append_relayed(&address, request).await;
         forwarded.map_err(|error| match error {
-            PeerError::Refused { reason, message, .. } if reason == "OVERLOADED" => {
+            PeerError::Refused { reason: Reason::Overloaded, message, .. } => {
                 BrokerError::Overloaded { what: "the relay's target", limit: message }
             }
             error => BrokerError::NotReady { why: error.to_string() },

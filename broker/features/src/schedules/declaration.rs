@@ -7,8 +7,9 @@ use highwater_wire::v1;
 use prost::Message;
 
 use super::validation::{TopicRules, check_id, check_partition, invalid};
-use super::{Deadline, ScheduleError, Schedules, occurrence, timetable};
+use super::{Deadline, Schedules, occurrence, timetable};
 use crate::cluster::TopicView;
+use crate::cluster::call_error::CallError;
 use crate::error::BrokerError;
 
 /// Lower than for other schedules, because each occurrence stores the record again.
@@ -106,7 +107,7 @@ impl Schedules {
         user: Option<&str>,
         declaration: Declaration,
         deadline: Deadline,
-    ) -> Result<v1::DeclareScheduleResponse, ScheduleError> {
+    ) -> Result<v1::DeclareScheduleResponse, CallError> {
         declaration.check_topic(topic)?;
         // A validation must not create `__scheduled`.
         if declaration.request.validate_only && self.partitions().await? == 0 {

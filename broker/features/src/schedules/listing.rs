@@ -9,7 +9,8 @@ use highwater_wire::schedule::PAGE_MAX;
 use highwater_wire::v1::{self, ScheduleState};
 
 use super::validation::invalid;
-use super::{Deadline, ScheduleError, Schedules};
+use super::{Deadline, Schedules};
+use crate::cluster::call_error::CallError;
 use crate::error::BrokerError;
 
 /// The size of a page if the request sets none.
@@ -65,7 +66,7 @@ impl Schedules {
         v1::ListSchedulesRequest { filter, user, only_recurring }: v1::ListSchedulesRequest,
         is_visible: impl Fn(&v1::Schedule) -> bool,
         deadline: Deadline,
-    ) -> Result<v1::ListSchedulesResponse, ScheduleError> {
+    ) -> Result<v1::ListSchedulesResponse, CallError> {
         let (mut request, user) = (filter.unwrap_or_default(), user.unwrap_or_default());
         let start = check(&mut request)?;
         self.check_ready()?;
@@ -102,7 +103,7 @@ impl Schedules {
     pub async fn count_pending(
         &self,
         deadline: Deadline,
-    ) -> Result<BTreeMap<String, u64>, ScheduleError> {
+    ) -> Result<BTreeMap<String, u64>, CallError> {
         let partitions = 0..self.partitions().await?;
         let calls = partitions.map(|it| self.call(it, Request::CountPending(true), deadline));
         let mut counts = BTreeMap::new();
@@ -121,7 +122,7 @@ impl Schedules {
         partitions: u32,
         from: Cursor,
         deadline: Deadline,
-    ) -> Result<Listed, ScheduleError> {
+    ) -> Result<Listed, CallError> {
         let mut share = list.clone();
         let filter = share.request.get_or_insert_default();
         filter.limit = filter.limit.div_ceil(PAGE_SHARE_DIVISOR);
@@ -144,7 +145,7 @@ impl Schedules {
         partitions: u32,
         from: Cursor,
         deadline: Deadline,
-    ) -> Result<Listed, ScheduleError> {
+    ) -> Result<Listed, CallError> {
         let (listed, next) = self.list_partition(list, from.partition, from, deadline).await?;
         let following = Cursor { partition: from.partition + 1, ..Cursor::START };
         Ok((listed, next.or(Some(following).filter(|it| it.partition < partitions))))
@@ -156,7 +157,7 @@ impl Schedules {
         partition: u32,
         from: Cursor,
         deadline: Deadline,
-    ) -> Result<Listed, ScheduleError> {
+    ) -> Result<Listed, CallError> {
         let list = ListSchedules { from: Some(from.within(partition)), ..list.clone() };
         let mut response = self.call(partition, Request::List(list), deadline).await?;
         let cursor = |timer| Cursor::new(partition, timer);

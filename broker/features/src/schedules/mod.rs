@@ -35,9 +35,9 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 pub use self::declaration::Declaration;
-pub use self::routing::ScheduleError;
 use self::shard::Shard;
 pub use self::validation::check_request;
+use crate::cluster::call_error::CallError;
 use crate::cluster::forwarding::Deadline;
 use crate::cluster::peer::PeerCalls;
 use crate::cluster::{Node, TopicView};
@@ -135,7 +135,7 @@ impl Schedules {
         request: v1::ScheduleServiceCreateRequest,
         fingerprint: Option<u32>,
         deadline: Deadline,
-    ) -> Result<Vec<v1::Schedule>, ScheduleError> {
+    ) -> Result<Vec<v1::Schedule>, CallError> {
         let request_id = self.request_id(request.request_id);
         let (series, first_unique): (u16, u128) = self.random.lock().random();
         let mut by_partition: BTreeMap<u32, (Vec<u32>, Vec<v1::NewSchedule>)> = BTreeMap::new();
@@ -163,7 +163,7 @@ impl Schedules {
                     fingerprint,
                 });
                 let response = self.call(partition, create, deadline).await?;
-                Ok::<_, ScheduleError>(positions.into_iter().zip(response.schedules))
+                Ok::<_, CallError>(positions.into_iter().zip(response.schedules))
             });
         let mut created = BTreeMap::new();
         for stored in join_all(calls).await {
@@ -178,7 +178,7 @@ impl Schedules {
         id: &str,
         topic: &str,
         deadline: Deadline,
-    ) -> Result<Vec<v1::Schedule>, ScheduleError> {
+    ) -> Result<Vec<v1::Schedule>, CallError> {
         let mut found =
             self.call_for_id(id, Request::Get(self.name_of(id, topic)), deadline).await?.schedules;
         found.retain(|it| topic.is_empty() || it.topic == topic);
@@ -191,7 +191,7 @@ impl Schedules {
         id: &str,
         topic: &str,
         deadline: Deadline,
-    ) -> Result<(v1::Schedule, Option<v1::RecurrenceStatus>), ScheduleError> {
+    ) -> Result<(v1::Schedule, Option<v1::RecurrenceStatus>), CallError> {
         let mut response =
             self.call_for_id(id, Request::Read(self.name_of(id, topic)), deadline).await?;
         Ok((schedule_in(&mut response, id, topic)?, response.recurring.remove(id)))
@@ -211,7 +211,7 @@ impl Schedules {
         &self,
         mut request: v1::ScheduleServiceCancelRequest,
         deadline: Deadline,
-    ) -> Result<v1::Schedule, ScheduleError> {
+    ) -> Result<v1::Schedule, CallError> {
         request.request_id = self.request_id(request.request_id);
         let (id, topic) = (request.id.clone(), request.topic.clone());
         let mut response = self.call_for_id(&id, Request::Cancel(request), deadline).await?;
@@ -223,7 +223,7 @@ impl Schedules {
         id: &str,
         request: Request,
         deadline: Deadline,
-    ) -> Result<CallScheduleCoordinatorResponse, ScheduleError> {
+    ) -> Result<CallScheduleCoordinatorResponse, CallError> {
         validation::check_id(id)?;
         let partition = match self.partitions().await? {
             0 => return Err(BrokerError::UnknownSchedule { id: id.to_owned() }.into()),

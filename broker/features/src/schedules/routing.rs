@@ -8,29 +8,10 @@ use highwater_wire::internal::{CallScheduleCoordinatorRequest, CallScheduleCoord
 use super::shard::Command;
 use super::validation::invalid;
 use super::{SCHEDULES_TOPIC, Schedules};
-use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, AttemptError, Deadline, RetryMode};
-use crate::cluster::peer::PeerError;
+use crate::cluster::call_error::CallError;
+use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, Deadline, RetryMode};
 use crate::coordinator::{self, Location};
 use crate::error::BrokerError;
-
-/// An error from this node, or from the coordinator's.
-#[derive(Debug, thiserror::Error)]
-pub enum ScheduleError {
-    #[error(transparent)]
-    Local(#[from] BrokerError),
-    #[error(transparent)]
-    Remote(#[from] PeerError),
-}
-
-impl AttemptError for ScheduleError {
-    fn reason(&self) -> &str {
-        match self {
-            Self::Local(error) => error.reason(),
-            Self::Remote(PeerError::Refused { reason, .. }) => reason,
-            Self::Remote(PeerError::Unreachable { .. }) => "OUTCOME_UNKNOWN",
-        }
-    }
-}
 
 impl Schedules {
     /// Returns a deadline that lets a caller with this timeout still receive the error.
@@ -43,7 +24,7 @@ impl Schedules {
         partition: u32,
         request: Request,
         deadline: Deadline,
-    ) -> Result<CallScheduleCoordinatorResponse, ScheduleError> {
+    ) -> Result<CallScheduleCoordinatorResponse, CallError> {
         let is_write = match &request {
             Request::Create(_) | Request::Cancel(_) => true,
             Request::Declare(declare) => {
@@ -55,20 +36,22 @@ impl Schedules {
         };
         let call = CallScheduleCoordinatorRequest { partition, request: Some(request) };
         let mode = if is_write { RetryMode::IdempotentWrite } else { RetryMode::Read };
-        let mut retries =
-            self.context.node.retries(mode("the schedule coordinator"), Some(deadline));
-        retries.run_with_timeout(ATTEMPT_TIMEOUT, || self.attempt(call.clone())).await
+        let mode = mode("the schedule coordinator");
+        let mut retries = self.context.node.retries(mode, Some(deadline));
+        retries.run_with_timeout(ATTEMPT_TIMEOUT, || self.attempt(mode, call.clone())).await
     }
 
     async fn attempt(
         &self,
+        mode: RetryMode,
         call: CallScheduleCoordinatorRequest,
-    ) -> Result<CallScheduleCoordinatorResponse, ScheduleError> {
+    ) -> Result<CallScheduleCoordinatorResponse, CallError> {
         let partition = call.partition;
         match self.coordinators.locate(partition).map_err(|error| unavailable(partition, &error))? {
             Location::Local => Ok(self.serve(call).await?),
             Location::Remote(address) => {
-                Ok(self.context.calls.call_schedule_coordinator(&address, call).await?)
+                let sent = self.context.calls.call_schedule_coordinator(&address, call);
+                sent.await.map_err(|error| mode.error(error))
             }
         }
     }

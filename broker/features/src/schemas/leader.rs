@@ -8,12 +8,11 @@ use highwater_wire::internal::{
     CallSchemaRegistryRequest, CallSchemaRegistryResponse as Response, FollowSchemas,
 };
 
-use super::errors::not_permitted;
 use super::{SCHEMAS_TOPIC, Schemas};
 use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, Retries, RetryMode, response_lost, within};
 use crate::cluster::peer::PeerError;
 use crate::coordinator::{self, Location, StoredRecord};
-use crate::error::{BrokerError, SchemaErrorKind};
+use crate::error::{BrokerError, Reason, SchemaErrorKind};
 use crate::replica::{PartitionHandle, Source};
 
 /// The recipient's name in errors.
@@ -117,15 +116,11 @@ fn from_peer(error: PeerError) -> BrokerError {
     let PeerError::Refused { reason, message, .. } = error else {
         return response_lost();
     };
-    match (SchemaErrorKind::from_reason(&reason), &*reason) {
+    match (SchemaErrorKind::from_reason(reason), reason) {
         (Some(kind), _) => kind.error(message),
-        (None, "NOT_COORDINATOR" | "OUTCOME_UNKNOWN") => response_lost(),
-        // This node has validated the request, so only its kind can be unknown.
-        (None, "INVALID_ARGUMENT") => {
-            not_permitted("the registry's leader is too old for this request; upgrade all nodes")
-        }
-        (None, "DISK_FULL") => BrokerError::DiskFull,
-        (None, "NOT_READY") => unavailable(&"its leader is changing or not ready"),
+        (None, Reason::NotCoordinator | Reason::OutcomeUnknown) => response_lost(),
+        (None, Reason::DiskFull) => BrokerError::DiskFull,
+        (None, Reason::NotReady) => unavailable(&"its leader is changing or not ready"),
         (None, _) => unavailable(&message),
     }
 }

@@ -16,7 +16,11 @@ fn lookup(fixture: &Fixture, request: &Request) -> Result<(i32, i32), &'static s
     let Request { subject, definition, normalize, .. } = request.clone();
     let request =
         v1::SchemaServiceLookupRequest { subject, definition, normalize, ..Default::default() };
-    fixture.local.lookup(&request).map(|it| (it.id, it.version)).map_err(|error| error.reason())
+    fixture
+        .local
+        .lookup(&request)
+        .map(|it| (it.id, it.version))
+        .map_err(|error| error.reason().as_str())
 }
 
 fn typed(subject: &str, language: SchemaType, text: &str) -> Request {
@@ -114,7 +118,9 @@ fn search_that_exhausts_its_budget_continues_when_it_is_repeated() {
         let candidate = Candidate::parse(&local.registry, "a", definition.as_ref(), false, None);
         let mut search = local.search();
         search.bytes_left = 1;
-        search.find(&candidate.unwrap(), &versions, Purpose::Lookup).map_err(|it| it.reason())
+        search
+            .find(&candidate.unwrap(), &versions, Purpose::Lookup)
+            .map_err(|it| it.reason().as_str())
     };
     assert_eq!(find(1), Ok(Some(versions[0])), "a stored text needs no parsing");
     assert_eq!([9; 3].map(find), [Err("NOT_READY"), Err("NOT_READY"), Ok(None)]);

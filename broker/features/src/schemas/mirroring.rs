@@ -155,7 +155,7 @@ mod tests {
             definition,
             is_deleted,
         };
-        let prepared = prepare(&fixture.local, source).map_err(|error| error.reason())?;
+        let prepared = prepare(&fixture.local, source).map_err(|error| error.reason().as_str())?;
         let Some(write) = prepared else { return Ok(false) };
         fixture.write_all(vec![Request::Mirror(write)]).0.remove(0).map(|_| true)
     }

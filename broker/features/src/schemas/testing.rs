@@ -98,7 +98,9 @@ impl Fixture {
             commits += usize::from(!decisions.records.is_empty());
             self.log.extend(decisions.records);
             let responses = decisions.responses.into_iter();
-            results.extend(responses.map(|((), result)| result.map_err(|error| error.reason())));
+            results.extend(
+                responses.map(|((), result)| result.map_err(|error| error.reason().as_str())),
+            );
         }
         (results, commits)
     }
@@ -123,7 +125,7 @@ impl Fixture {
         let version = match self
             .local
             .prepare(&request, ImportSource::Highwater)
-            .map_err(|error| error.reason())?
+            .map_err(|error| error.reason().as_str())?
         {
             Prepared::Existing(version) => version,
             Prepared::New(new) => {

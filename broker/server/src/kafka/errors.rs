@@ -5,7 +5,7 @@
 
 use highwater_wire::batch::BatchError;
 
-use crate::error::{Argument, BrokerError, CapacityLimit, TransactionErrorKind};
+use crate::error::{Argument, BrokerError, CapacityLimit, Reason, TransactionErrorKind};
 use crate::groups::classic::ClassicError;
 use crate::groups::{JoinRejection, MemberError};
 use crate::service::{CallError, CommitError};
@@ -117,7 +117,7 @@ pub(super) fn code_for_call(error: &CallError) -> i16 {
         CallError::Local(error) => code_for(error),
         CallError::Remote { .. } if error.is_at_capacity() => POLICY_VIOLATION,
         CallError::Remote { reason, .. } => {
-            error.argument().map_or_else(|| code_for_reason(reason), code_for_argument)
+            error.argument().map_or_else(|| code_for_reason(*reason), code_for_argument)
         }
     }
 }
@@ -145,32 +145,34 @@ pub(super) fn code_for_cluster(error: &BrokerError) -> i16 {
     }
 }
 
-fn code_for_reason(reason: &str) -> i16 {
+fn code_for_reason(reason: Reason) -> i16 {
     match reason {
-        "UNKNOWN_TOPIC" | "UNKNOWN_PARTITION" | "UNKNOWN_QUEUE" => UNKNOWN_TOPIC_OR_PARTITION,
-        "TOPIC_ID_MISMATCH" | "QUEUE_TOPIC_DELETED" => UNKNOWN_TOPIC_ID,
-        "NOT_LEADER" | "NOT_READY" => NOT_LEADER_OR_FOLLOWER,
+        Reason::UnknownTopic | Reason::UnknownPartition | Reason::UnknownQueue => {
+            UNKNOWN_TOPIC_OR_PARTITION
+        }
+        Reason::TopicIdMismatch | Reason::QueueTopicDeleted => UNKNOWN_TOPIC_ID,
+        Reason::NotLeader | Reason::NotReady => NOT_LEADER_OR_FOLLOWER,
         // The client retries, and an idempotent producer's retry is deduplicated.
-        "OUTCOME_UNKNOWN" | "TIMEOUT" => REQUEST_TIMED_OUT,
-        "INVALID_BATCH" => INVALID_RECORD,
-        "TOO_LARGE" => MESSAGE_TOO_LARGE,
+        Reason::OutcomeUnknown | Reason::Timeout => REQUEST_TIMED_OUT,
+        Reason::InvalidBatch => INVALID_RECORD,
+        Reason::TooLarge => MESSAGE_TOO_LARGE,
         // An unknown producer's first batches are missing. This code makes the producer resend
         // those batches.
-        "OUT_OF_ORDER_SEQUENCE" | "UNKNOWN_PRODUCER" => OUT_OF_ORDER_SEQUENCE_NUMBER,
-        "PRODUCER_FENCED" => INVALID_PRODUCER_EPOCH,
-        "OFFSET_OUT_OF_RANGE" => OFFSET_OUT_OF_RANGE,
-        "FENCED_LEADER_EPOCH" => FENCED_LEADER_EPOCH,
-        "NOT_COORDINATOR" => NOT_COORDINATOR,
-        "UNKNOWN_GROUP" => GROUP_ID_NOT_FOUND,
-        "GROUP_NOT_EMPTY" => NON_EMPTY_GROUP,
-        "MEMBER_FENCED" => UNKNOWN_MEMBER_ID,
-        "OVERLOADED" => THROTTLING_QUOTA_EXCEEDED,
-        "READ_ONLY_TOPIC" => POLICY_VIOLATION,
-        "REMOTE_UNAVAILABLE" => KAFKA_STORAGE_ERROR,
-        "TOPIC_EXISTS" => TOPIC_ALREADY_EXISTS,
-        "INVALID_ARGUMENT" => INVALID_REQUEST,
-        "UNIMPLEMENTED" => UNSUPPORTED_VERSION,
-        "NOT_AUTHENTICATED" | "NOT_ALLOWED" => TOPIC_AUTHORIZATION_FAILED,
+        Reason::OutOfOrderSequence | Reason::UnknownProducer => OUT_OF_ORDER_SEQUENCE_NUMBER,
+        Reason::ProducerFenced => INVALID_PRODUCER_EPOCH,
+        Reason::OffsetOutOfRange => OFFSET_OUT_OF_RANGE,
+        Reason::FencedLeaderEpoch => FENCED_LEADER_EPOCH,
+        Reason::NotCoordinator => NOT_COORDINATOR,
+        Reason::UnknownGroup => GROUP_ID_NOT_FOUND,
+        Reason::GroupNotEmpty => NON_EMPTY_GROUP,
+        Reason::MemberFenced => UNKNOWN_MEMBER_ID,
+        Reason::Overloaded => THROTTLING_QUOTA_EXCEEDED,
+        Reason::ReadOnlyTopic => POLICY_VIOLATION,
+        Reason::RemoteUnavailable => KAFKA_STORAGE_ERROR,
+        Reason::TopicExists => TOPIC_ALREADY_EXISTS,
+        Reason::InvalidArgument => INVALID_REQUEST,
+        Reason::Unimplemented => UNSUPPORTED_VERSION,
+        Reason::NotAuthenticated | Reason::NotAllowed => TOPIC_AUTHORIZATION_FAILED,
         // Not UNKNOWN_SERVER_ERROR: producers treat that as fatal and drop the records.
         _ => KAFKA_STORAGE_ERROR,
     }
@@ -325,7 +327,7 @@ mod tests {
     fn forwarded(error: &BrokerError) -> CallError {
         let mut metadata = error_details(error, &|_| None);
         metadata.insert("retriable".to_owned(), is_transient_error(error).to_string());
-        CallError::Remote { reason: error.reason().into(), message: "reworded".into(), metadata }
+        CallError::Remote { reason: error.reason(), message: "reworded".into(), metadata }
     }
 
     /// Returns the codes for a request about a topic and about a group.

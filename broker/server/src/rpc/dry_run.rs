@@ -22,7 +22,7 @@ async fn check(
         response.rejection = rejection.map(|error| match error {
             CallError::Local(error) => status::detail(&error, &|node| context.address_of(node)),
             CallError::Remote { reason, message, metadata } => {
-                status::remote_detail(&reason, &message, metadata)
+                status::remote_detail(reason, &message, metadata)
             }
         });
         response

@@ -123,7 +123,7 @@ impl ListenerContext {
         match error {
             CallError::Local(error) => self.detail(error),
             CallError::Remote { reason, message, metadata } => {
-                status::remote_detail(reason, message, metadata.clone())
+                status::remote_detail(*reason, message, metadata.clone())
             }
         }
     }

@@ -6,75 +6,81 @@ use highwater_wire::v1;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::service::error::error_metadata;
 use crate::service::{CallError, NodeId, error_details, is_transient_error};
 
 /// `ErrorInfo.domain` of every error.
 pub(super) const DOMAIN: &str = "highwater";
 
-/// The gRPC code of a reason. Reasons are those of [`BrokerError::reason`].
-pub(super) fn code(reason: &str) -> Code {
+/// The gRPC code of a reason.
+pub(super) fn code(reason: Reason) -> Code {
     match reason {
-        "UNKNOWN_TOPIC"
-        | "UNKNOWN_PARTITION"
-        | "UNKNOWN_GROUP"
-        | "UNKNOWN_INSTANCE"
-        | "UNKNOWN_QUEUE"
-        | "UNKNOWN_MIRROR"
-        | "UNKNOWN_SCHEDULE"
-        | "UNKNOWN_SUBJECT"
-        | "UNKNOWN_SCHEMA"
-        | "UNKNOWN_SCHEMA_VERSION"
-        | "UNKNOWN_TRANSACTION" => Code::NotFound,
-        "TRANSACTION_ABORTED" => Code::Aborted,
-        "TOPIC_EXISTS" | "QUEUE_EXISTS" | "MIRROR_EXISTS" | "ID_REUSED" => Code::AlreadyExists,
-        "INVALID_BATCH"
-        | "TOO_LARGE"
-        | "INVALID_ARGUMENT"
-        | "SEVERAL_PARTITIONS"
-        | "BEYOND_HORIZON"
-        | "INVALID_SCHEMA"
-        | "INVALID_SCHEMA_VERSION"
-        | "INVALID_SUBJECT"
-        | "SCHEMA_TOO_LARGE"
-        | "INVALID_TRANSACTION_TIMEOUT" => Code::InvalidArgument,
-        "OFFSET_OUT_OF_RANGE" => Code::OutOfRange,
-        "TOPIC_ID_MISMATCH"
-        | "OUT_OF_ORDER_SEQUENCE"
-        | "PRODUCER_FENCED"
-        | "FENCED_LEADER_EPOCH"
-        | "UNKNOWN_PRODUCER"
-        | "QUEUE_TOPIC_DELETED"
-        | "QUEUE_MISMATCH"
-        | "STALE_RECEIPT"
-        | "READ_ONLY_TOPIC"
-        | "PROMOTE_REFUSED"
-        | "MIRROR_ACTIVE"
-        | "WRONG_OFFSET"
-        | "WRITER_FENCED"
-        | "UNKNOWN_FENCE"
-        | "TOO_LATE"
-        | "INCOMPATIBLE_SCHEMA"
-        | "SUBJECT_DELETED"
-        | "SUBJECT_NOT_DELETED"
-        | "SCHEMA_VERSION_DELETED"
-        | "SCHEMA_VERSION_NOT_DELETED"
-        | "SCHEMA_OPERATION_NOT_PERMITTED"
-        | "SCHEMA_REFERENCED"
-        | "GROUP_NOT_EMPTY"
-        | "INVALID_TRANSACTION_STATE"
-        | "MEMBER_FENCED" => Code::FailedPrecondition,
+        Reason::UnknownTopic
+        | Reason::UnknownPartition
+        | Reason::UnknownGroup
+        | Reason::UnknownInstance
+        | Reason::UnknownQueue
+        | Reason::UnknownMirror
+        | Reason::UnknownSchedule
+        | Reason::UnknownSubject
+        | Reason::UnknownSchema
+        | Reason::UnknownSchemaVersion
+        | Reason::UnknownTransaction => Code::NotFound,
+        Reason::TransactionAborted => Code::Aborted,
+        Reason::TopicExists | Reason::QueueExists | Reason::MirrorExists | Reason::IdReused => {
+            Code::AlreadyExists
+        }
+        Reason::InvalidBatch
+        | Reason::TooLarge
+        | Reason::InvalidArgument
+        | Reason::SeveralPartitions
+        | Reason::BeyondHorizon
+        | Reason::InvalidSchema
+        | Reason::InvalidSchemaVersion
+        | Reason::InvalidSubject
+        | Reason::SchemaTooLarge
+        | Reason::InvalidTransactionTimeout => Code::InvalidArgument,
+        Reason::OffsetOutOfRange => Code::OutOfRange,
+        Reason::TopicIdMismatch
+        | Reason::OutOfOrderSequence
+        | Reason::ProducerFenced
+        | Reason::FencedLeaderEpoch
+        | Reason::UnknownProducer
+        | Reason::QueueTopicDeleted
+        | Reason::QueueMismatch
+        | Reason::StaleReceipt
+        | Reason::ReadOnlyTopic
+        | Reason::PromoteRefused
+        | Reason::MirrorActive
+        | Reason::WrongOffset
+        | Reason::WriterFenced
+        | Reason::UnknownFence
+        | Reason::TooLate
+        | Reason::IncompatibleSchema
+        | Reason::SubjectDeleted
+        | Reason::SubjectNotDeleted
+        | Reason::SchemaVersionDeleted
+        | Reason::SchemaVersionNotDeleted
+        | Reason::SchemaOperationNotPermitted
+        | Reason::SchemaReferenced
+        | Reason::GroupNotEmpty
+        | Reason::InvalidTransactionState
+        | Reason::MemberFenced => Code::FailedPrecondition,
         // Libraries retry UNAVAILABLE automatically, so use it only when nothing was written.
-        "NOT_LEADER" | "NOT_COORDINATOR" | "NOT_READY" | "QUARANTINED" | "NO_RESPONDERS"
-        | "REMOTE_UNAVAILABLE" => Code::Unavailable,
-        "OUTCOME_UNKNOWN" | "RESPONDER_LOST" => Code::Unknown,
-        "OVERLOADED" | "DISK_FULL" | "BUSY" => Code::ResourceExhausted,
-        "TIMEOUT" | "DEADLINE_EXCEEDED" => Code::DeadlineExceeded,
-        "NOT_AUTHENTICATED" => Code::Unauthenticated,
-        "NOT_ALLOWED" => Code::PermissionDenied,
-        "UNIMPLEMENTED" => Code::Unimplemented,
-        _ => Code::Internal,
+        Reason::NotLeader
+        | Reason::NotCoordinator
+        | Reason::NotReady
+        | Reason::Quarantined
+        | Reason::NoResponders
+        | Reason::RemoteUnavailable => Code::Unavailable,
+        Reason::OutcomeUnknown | Reason::ResponderLost => Code::Unknown,
+        Reason::Overloaded | Reason::DiskFull | Reason::Busy => Code::ResourceExhausted,
+        Reason::Timeout | Reason::DeadlineExceeded => Code::DeadlineExceeded,
+        Reason::NotAuthenticated => Code::Unauthenticated,
+        Reason::NotAllowed => Code::PermissionDenied,
+        Reason::Unimplemented => Code::Unimplemented,
+        Reason::Internal => Code::Internal,
     }
 }
 
@@ -97,14 +103,14 @@ pub(super) fn status(error: &BrokerError, address_of: &dyn Fn(NodeId) -> Option<
     with_info(error.reason(), &error.to_string(), error_metadata(error, address_of))
 }
 
-fn with_info(reason: &str, message: &str, metadata: BTreeMap<String, String>) -> Status {
+fn with_info(reason: Reason, message: &str, metadata: BTreeMap<String, String>) -> Status {
     with_code(code(reason), reason, message, metadata)
 }
 
 /// Builds a status with an `ErrorInfo`, truncating long messages and metadata values.
 pub(super) fn with_code(
     code: Code,
-    reason: &str,
+    reason: Reason,
     message: &str,
     metadata: BTreeMap<String, String>,
 ) -> Status {
@@ -113,7 +119,7 @@ pub(super) fn with_code(
         .into_iter()
         .map(|(name, value)| (name, truncated(value, VALUE_BYTES_MAX)))
         .collect();
-    let details = ErrorDetails::with_error_info(reason, DOMAIN, metadata);
+    let details = ErrorDetails::with_error_info(reason.as_str(), DOMAIN, metadata);
     Status::with_error_details(code, message, details)
 }
 
@@ -131,7 +137,7 @@ pub(super) fn call_status(
             if let Some(address) = leader.and_then(address_of) {
                 metadata.insert("leader_address".to_owned(), address);
             }
-            with_info(reason, message, metadata)
+            with_info(*reason, message, metadata)
         }
     }
 }
@@ -150,7 +156,7 @@ pub(super) fn detail(
     }
     v1::ErrorDetail {
         code: code(error.reason()).into(),
-        reason: error.reason().to_owned(),
+        reason: error.reason().to_string(),
         message: error.to_string(),
         metadata,
         retriable: is_transient_error(error),
@@ -160,14 +166,14 @@ pub(super) fn detail(
 
 /// Converts another node's error to that of a single item.
 pub(super) fn remote_detail(
-    reason: &str,
+    reason: Reason,
     message: &str,
     mut metadata: BTreeMap<String, String>,
 ) -> v1::ErrorDetail {
     let mut take_flag = |name| metadata.remove(name).is_some_and(|value| value == "true");
     v1::ErrorDetail {
         code: code(reason).into(),
-        reason: reason.to_owned(),
+        reason: reason.to_string(),
         message: message.to_owned(),
         retriable: take_flag("retriable"),
         may_have_been_written: take_flag("may_have_been_written"),
@@ -276,7 +282,7 @@ mod tests {
             else {
                 panic!("{error} lost its details");
             };
-            assert_eq!((reason.as_str(), address.as_str()), (error.reason(), "h:1"));
+            assert_eq!((reason.as_str(), address.as_str()), (error.reason().as_str(), "h:1"));
             assert_eq!(message, error.to_string());
             assert_eq!(metadata["retriable"], error.is_retriable().to_string());
             let here = detail(&error, &address_of);

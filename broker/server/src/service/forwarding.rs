@@ -1,19 +1,20 @@
 //! Forwards a request about a group or a backup to the one node that can serve it.
 //!
 //! If that fails, the caller gets the redirect to that node. Clients follow it, so they also work
-//! when that node runs an older version, or when only they can reach it.
+//! when only they can reach it.
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use highwater_wire::internal::ForwardedRequest;
 use highwater_wire::internal::forwarded_request::Call;
 use prost::Message;
 
-use super::error::{CallError, from_leader};
+use super::error::CallError;
 use crate::cluster::Node;
-use crate::cluster::forwarding::RetryMode;
+use crate::cluster::forwarding::{Forward, RetryMode};
 use crate::cluster::peer::{PeerCalls, PeerError};
-use crate::error::BrokerError;
+use crate::error::Reason;
 
 /// How long a request waits for an election. After that, its caller decides whether to retry.
 const ELECTION_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -40,62 +41,34 @@ impl<'a> Forwarding<'a> {
     /// Like [`Self::run`], for a request of `ForwardingService`.
     pub(super) async fn call<T, E, Local>(
         self,
-        calls: &dyn PeerCalls,
         call: Call,
         local: impl Fn() -> Local,
     ) -> Result<T, CallError>
     where
-        T: Message + Default,
+        T: Message + Default + 'static,
         E: Into<CallError>,
         Local: Future<Output = Result<T, E>>,
     {
-        let forward = |address| forward_call(calls, address, call.clone());
-        self.run(local, forward).await
+        self.run(local, |calls, to| forward_call(calls, to.to_owned(), call.clone()).boxed()).await
     }
 
-    /// Runs `local`. If that redirects to another node, calls `forward` with the node's address.
-    pub(super) async fn run<T, E, Local, Forwarded>(
+    /// Like [`Node::call_leader`], but returns the redirect if the leader cannot be reached.
+    pub(super) async fn run<T, E: Into<CallError>, Local: Future<Output = Result<T, E>>>(
         self,
         local: impl Fn() -> Local,
-        forward: impl Fn(String) -> Forwarded,
-    ) -> Result<T, CallError>
-    where
-        E: Into<CallError>,
-        Local: Future<Output = Result<T, E>>,
-        Forwarded: Future<Output = Result<T, PeerError>>,
-    {
+        forward: impl Forward<T>,
+    ) -> Result<T, CallError> {
         let Self { node, mode, timeout } = self;
-        let mut retries = node.retries(mode, Some(node.deadline(Some(timeout))));
-        loop {
-            let (leader, redirect) = match local().await.map_err(Into::<CallError>::into) {
-                Err(
-                    redirect @ CallError::Local(
-                        BrokerError::NotLeader { leader } | BrokerError::NotCoordinator { leader },
-                    ),
-                ) => (leader, redirect),
-                outcome => return outcome,
-            };
-            let failure = match leader.filter(|leader| *leader != node.id()) {
-                None => BrokerError::NotCoordinator { leader: None }.into(),
-                Some(leader) => {
-                    match forward(node.internal_address_of(leader)?).await.map_err(from_leader) {
-                        Err(error) if is_undecided(&error) => error,
-                        outcome => return outcome,
-                    }
-                }
-            };
-            match retries.back_off(failure).await {
-                Ok(()) => {}
-                Err(error) if error.reason() == "OUTCOME_UNKNOWN" => return Err(error),
-                Err(_) => return Err(redirect),
-            }
+        match node.call_leader(mode, Some(node.deadline(Some(timeout))), &local, forward).await {
+            Err(error) if had_no_effect(&error) => {}
+            outcome => return outcome,
         }
+        local().await.map_err(Into::into)
     }
 }
 
-/// Whether a forwarded request missed the leader, or its response was lost.
-fn is_undecided(error: &CallError) -> bool {
-    matches!(error.reason(), "NOT_LEADER" | "NOT_COORDINATOR" | "OUTCOME_UNKNOWN")
+fn had_no_effect(error: &CallError) -> bool {
+    matches!(error.reason(), Reason::NotLeader | Reason::NotCoordinator | Reason::NotReady)
 }
 
 /// Makes one call of `ForwardingService`, and decodes its response.

@@ -17,7 +17,7 @@ use super::content_coding::{ContentCoding, gunzip};
 use super::http_error::HttpError;
 use super::json::without_bom;
 use super::parameters::Parameters;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::service::{PublishPermit, run_blocking};
 
 /// The body size limit, unless a topic's `max.message.bytes` needs more.
@@ -142,7 +142,7 @@ impl Web {
     ) -> Result<BufferedBody, HttpError> {
         let timed_out = |_| {
             let detail = format!("the body did not arrive within {BODY_TIMEOUT:?}");
-            HttpError::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", detail)
+            HttpError::new(StatusCode::REQUEST_TIMEOUT, Reason::Timeout, detail)
         };
         tokio::time::timeout(BODY_TIMEOUT, self.read_all(body, bytes_max))
             .await

@@ -7,7 +7,7 @@ use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::service::{CallError, PublishError, error_details, is_transient_error};
 
 /// An error as sent to the client. Programs branch on `reason`; `detail` is human-readable.
@@ -31,77 +31,90 @@ pub(super) struct HttpError {
     extensions: BTreeMap<String, String>,
 }
 
-/// Maps a reason code, as in [`BrokerError::reason`], to an HTTP status.
-fn status(reason: &str) -> StatusCode {
+fn status(reason: Reason) -> StatusCode {
     match reason {
-        "UNKNOWN_TOPIC"
-        | "UNKNOWN_PARTITION"
-        | "UNKNOWN_GROUP"
-        | "UNKNOWN_INSTANCE"
-        | "UNKNOWN_SCHEDULE"
-        | "UNKNOWN_QUEUE"
-        | "UNKNOWN_MIRROR"
-        | "UNKNOWN_SCHEMA"
-        | "UNKNOWN_SCHEMA_VERSION"
-        | "UNKNOWN_SUBJECT"
-        | "UNKNOWN_TRANSACTION" => StatusCode::NOT_FOUND,
-        "BEYOND_HORIZON"
-        | "INVALID_BATCH"
-        | "INVALID_ARGUMENT"
-        | "INVALID_SCHEMA"
-        | "INVALID_SCHEMA_VERSION"
-        | "INVALID_SUBJECT"
-        | "OFFSET_OUT_OF_RANGE"
-        | "SEVERAL_PARTITIONS" => StatusCode::BAD_REQUEST,
-        "NOT_AUTHENTICATED" => StatusCode::UNAUTHORIZED,
-        "NOT_ALLOWED" => StatusCode::FORBIDDEN,
-        "TOO_LARGE" | "SCHEMA_TOO_LARGE" => StatusCode::PAYLOAD_TOO_LARGE,
-        "TOPIC_EXISTS"
-        | "TOPIC_ID_MISMATCH"
-        | "TOO_LATE"
-        | "QUEUE_EXISTS"
-        | "QUEUE_TOPIC_DELETED"
-        | "QUEUE_MISMATCH"
-        | "STALE_RECEIPT"
-        | "READ_ONLY_TOPIC"
-        | "PROMOTE_REFUSED"
-        | "MIRROR_ACTIVE"
-        | "MIRROR_EXISTS"
-        | "GROUP_NOT_EMPTY"
-        | "INVALID_TRANSACTION_STATE"
-        | "INCOMPATIBLE_SCHEMA"
-        | "SCHEMA_OPERATION_NOT_PERMITTED"
-        | "SCHEMA_REFERENCED"
-        | "SCHEMA_VERSION_DELETED"
-        | "SCHEMA_VERSION_NOT_DELETED"
-        | "SUBJECT_DELETED"
-        | "SUBJECT_NOT_DELETED"
-        | "MEMBER_FENCED"
-        | "OUT_OF_ORDER_SEQUENCE"
-        | "PRODUCER_FENCED"
-        | "UNKNOWN_PRODUCER"
-        | "WRONG_OFFSET" => StatusCode::CONFLICT,
-        "ID_REUSED" => StatusCode::UNPROCESSABLE_ENTITY,
-        "OVERLOADED" => StatusCode::TOO_MANY_REQUESTS,
-        "DISK_FULL" => StatusCode::INSUFFICIENT_STORAGE,
+        Reason::UnknownTopic
+        | Reason::UnknownPartition
+        | Reason::UnknownGroup
+        | Reason::UnknownInstance
+        | Reason::UnknownSchedule
+        | Reason::UnknownQueue
+        | Reason::UnknownMirror
+        | Reason::UnknownSchema
+        | Reason::UnknownSchemaVersion
+        | Reason::UnknownSubject
+        | Reason::UnknownTransaction => StatusCode::NOT_FOUND,
+        Reason::BeyondHorizon
+        | Reason::InvalidBatch
+        | Reason::InvalidArgument
+        | Reason::InvalidSchema
+        | Reason::InvalidSchemaVersion
+        | Reason::InvalidSubject
+        | Reason::InvalidTransactionTimeout
+        | Reason::OffsetOutOfRange
+        | Reason::SeveralPartitions => StatusCode::BAD_REQUEST,
+        Reason::NotAuthenticated => StatusCode::UNAUTHORIZED,
+        Reason::NotAllowed => StatusCode::FORBIDDEN,
+        Reason::TooLarge | Reason::SchemaTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        Reason::TopicExists
+        | Reason::TopicIdMismatch
+        | Reason::TooLate
+        | Reason::QueueExists
+        | Reason::QueueTopicDeleted
+        | Reason::QueueMismatch
+        | Reason::StaleReceipt
+        | Reason::ReadOnlyTopic
+        | Reason::PromoteRefused
+        | Reason::MirrorActive
+        | Reason::MirrorExists
+        | Reason::GroupNotEmpty
+        | Reason::InvalidTransactionState
+        | Reason::IncompatibleSchema
+        | Reason::SchemaOperationNotPermitted
+        | Reason::SchemaReferenced
+        | Reason::SchemaVersionDeleted
+        | Reason::SchemaVersionNotDeleted
+        | Reason::SubjectDeleted
+        | Reason::SubjectNotDeleted
+        | Reason::MemberFenced
+        | Reason::OutOfOrderSequence
+        | Reason::ProducerFenced
+        | Reason::UnknownProducer
+        | Reason::FencedLeaderEpoch
+        | Reason::TransactionAborted
+        | Reason::UnknownFence
+        | Reason::WriterFenced
+        | Reason::WrongOffset => StatusCode::CONFLICT,
+        Reason::IdReused => StatusCode::UNPROCESSABLE_ENTITY,
+        Reason::Overloaded => StatusCode::TOO_MANY_REQUESTS,
+        Reason::DiskFull => StatusCode::INSUFFICIENT_STORAGE,
         // Proxies and libraries retry a 503 automatically, so use it only when nothing was written.
-        "NOT_LEADER" | "NOT_COORDINATOR" | "NOT_READY" | "QUARANTINED" | "NO_RESPONDERS"
-        | "BUSY" | "REMOTE_UNAVAILABLE" => StatusCode::SERVICE_UNAVAILABLE,
-        "RESPONDER_LOST" => StatusCode::BAD_GATEWAY,
-        "TIMEOUT" | "DEADLINE_EXCEEDED" => StatusCode::GATEWAY_TIMEOUT,
-        "UNIMPLEMENTED" => StatusCode::NOT_IMPLEMENTED,
-        _ => StatusCode::INTERNAL_SERVER_ERROR,
+        Reason::NotLeader
+        | Reason::NotCoordinator
+        | Reason::NotReady
+        | Reason::Quarantined
+        | Reason::NoResponders
+        | Reason::Busy
+        | Reason::RemoteUnavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Reason::ResponderLost => StatusCode::BAD_GATEWAY,
+        Reason::Timeout | Reason::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        Reason::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Reason::OutcomeUnknown | Reason::Internal => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 
 impl HttpError {
     /// Creates an error that is specific to HTTP and has no [`BrokerError`] variant.
-    pub(super) fn new(status: StatusCode, reason: &str, detail: impl Into<String>) -> Self {
+    pub(super) fn new(
+        status: StatusCode,
+        reason: impl Into<&'static str>,
+        detail: impl Into<String>,
+    ) -> Self {
         Self {
             title: status.canonical_reason().unwrap_or("Error"),
             status: status.as_u16(),
             detail: detail.into(),
-            reason: reason.to_owned(),
+            reason: reason.into().to_owned(),
             retriable: false,
             may_have_been_written: false,
             index: None,
@@ -132,7 +145,7 @@ impl HttpError {
     /// Creates a `TOO_LARGE` error for a request with more than `events_max` events.
     pub(super) fn too_many_events(events_max: usize) -> Self {
         let detail = format!("a request may have at most {events_max} events");
-        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "TOO_LARGE", detail)
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, Reason::TooLarge, detail)
     }
 
     /// Attributes the error to the request's event at `index`, counted from 0.
@@ -191,7 +204,7 @@ impl From<CallError> for HttpError {
                     |name| extensions.remove(name).is_some_and(|value| value == "true");
                 let (retriable, may_have_been_written) =
                     (take_flag("retriable"), take_flag("may_have_been_written"));
-                let error = Self::new(status(&reason), &reason, message);
+                let error = Self::new(status(reason), reason, message);
                 Self { retriable, may_have_been_written, extensions, ..error }
             }
         }

@@ -58,7 +58,7 @@ async fn node_that_loses_the_race_to_create_a_topic_knows_the_topic() {
             let created =
                 node.create_assigned_topic(&name, 1, 1, Vec::new(), BTreeMap::new()).await;
             assert!(node.topic(&name, "").is_ok(), "node {index} after {:?}", created.err());
-            created.map(drop).map_err(|error| error.reason())
+            created.map(drop).map_err(|error| error.reason().as_str())
         };
         let mut results = join_all((0..3).map(create)).await;
         results.sort_unstable();

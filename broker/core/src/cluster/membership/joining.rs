@@ -19,7 +19,7 @@ use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
 use crate::cluster::proposals::commands::command;
 use crate::cluster::{METADATA_GROUP, NodeId};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 
 /// Interval between checks that the metadata leader is still in contact with this node.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -99,8 +99,7 @@ impl ClusterMembers<'_> {
                 Err(error) => {
                     errors.push(error.to_string());
                     // The metadata group rejected the request, so other members would too.
-                    if matches!(error, PeerError::Refused { reason, .. } if reason == "INVALID_ARGUMENT")
-                    {
+                    if matches!(error, PeerError::Refused { reason: Reason::InvalidArgument, .. }) {
                         break;
                     }
                 }

@@ -11,6 +11,7 @@ use highwater_wire::internal::{
 
 use super::{Metadata, outcome, rejected};
 use crate::access::Revoked;
+use crate::error::Reason;
 
 impl Metadata {
     /// Applies a command at most once, and only if its user may still issue it.
@@ -35,13 +36,13 @@ impl Metadata {
     fn denial(&self, authorization: &Authorization) -> Option<MetadataOutcome> {
         Some(match self.access.recheck(authorization).err()? {
             Revoked::Credential => rejected(
-                "NOT_AUTHENTICATED",
+                Reason::NotAuthenticated,
                 "the caller had no valid credentials when the change was to be applied",
             ),
             Revoked::Permission => {
                 let user = &authorization.user;
                 let why = format!("User:{user} lost the permission before the change was applied");
-                rejected("NOT_ALLOWED", &why)
+                rejected(Reason::NotAllowed, &why)
             }
         })
     }
@@ -65,7 +66,7 @@ impl Metadata {
 
     pub(super) fn edit_access(&mut self, command: &EditAccess) -> MetadataOutcome {
         let Some(edit) = &command.edit else {
-            return rejected("INVALID_ARGUMENT", "this version does not support the edit");
+            return rejected(Reason::InvalidArgument, "this version does not support the edit");
         };
         match self.access.edited(edit) {
             Ok((access, change)) => {

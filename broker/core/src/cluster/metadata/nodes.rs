@@ -16,6 +16,7 @@ use super::replay;
 use super::{Metadata, rejected};
 use crate::cluster::planner::{Candidate, VOTERS_MAX, choose_voters};
 use crate::cluster::{NodeId, ReplicaId, ReplicationRates};
+use crate::error::Reason;
 
 /// Maximum number of members. As many replaced nodes may return.
 const NODES_MAX: usize = 1_000;
@@ -37,7 +38,7 @@ impl Metadata {
     }
 
     pub(super) fn no_such_node(&self, id: NodeId) -> MetadataOutcome {
-        rejected("INVALID_ARGUMENT", &self.non_member_message(id))
+        rejected(Reason::InvalidArgument, &self.non_member_message(id))
     }
 
     /// Returns the metadata group's target configuration. The nodes that do not vote are learners,
@@ -184,11 +185,11 @@ impl Metadata {
     /// operator has allowed to rejoin after losing its directory.
     pub(super) fn join_node(&mut self, join: &JoinNode) -> MetadataOutcome {
         let Some(member) = &join.node else {
-            return rejected("INVALID_ARGUMENT", "the join request does not identify a node");
+            return rejected(Reason::InvalidArgument, "the join request does not identify a node");
         };
         if member.incarnation.is_empty() || member.internal_address.is_empty() {
             let message = "the join request must specify a data directory and an address";
-            return rejected("INVALID_ARGUMENT", message);
+            return rejected(Reason::InvalidArgument, message);
         }
         if self.nodes.values().any(|node| node.incarnation == member.incarnation) {
             // A retry.
@@ -234,7 +235,7 @@ impl Metadata {
         let message = || format!("the cluster has {NODES_MAX} nodes, and more are not supported");
         match self.nodes.len() < NODES_MAX {
             true => Ok(()),
-            false => Err(rejected("INVALID_ARGUMENT", &message())),
+            false => Err(rejected(Reason::InvalidArgument, &message())),
         }
     }
 
@@ -242,7 +243,7 @@ impl Metadata {
     pub(super) fn mark_replaced(&mut self, id: NodeId) -> MetadataOutcome {
         if self.has_replicas_on(id) || self.metadata_voters().any(|voter| voter == id) {
             return rejected(
-                "INVALID_ARGUMENT",
+                Reason::InvalidArgument,
                 &format!("the cluster still depends on node {id}"),
             );
         }
@@ -346,7 +347,7 @@ impl Metadata {
                 "node {id} was never in the cluster. A new node joins automatically: start it with an empty data directory and \
                  the cluster's --seeds"
             );
-            return rejected("INVALID_ARGUMENT", &message);
+            return rejected(Reason::InvalidArgument, &message);
         };
         if std::mem::take(&mut node.is_draining) {
             return MetadataOutcome::default();
@@ -365,7 +366,7 @@ impl Metadata {
             return MetadataOutcome::default();
         }
         if self.active_nodes().all(|node| node.id == id) {
-            return rejected("INVALID_ARGUMENT", "the last node cannot leave");
+            return rejected(Reason::InvalidArgument, "the last node cannot leave");
         }
         match self.nodes.get_mut(&id) {
             Some(node) => {
@@ -406,14 +407,14 @@ impl Metadata {
             return MetadataOutcome::default();
         }
         if self.has_replicas_on(id) {
-            return rejected("INVALID_ARGUMENT", &format!("node {id} still holds replicas"));
+            return rejected(Reason::InvalidArgument, &format!("node {id} still holds replicas"));
         }
         match self.nodes.get(&id) {
             Some(node) if node.is_draining => {
                 self.remove_node(id);
                 MetadataOutcome::default()
             }
-            Some(_) => rejected("INVALID_ARGUMENT", &format!("node {id} is not draining")),
+            Some(_) => rejected(Reason::InvalidArgument, &format!("node {id} is not draining")),
             None => self.no_such_node(id),
         }
     }

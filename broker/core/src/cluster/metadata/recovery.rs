@@ -16,6 +16,7 @@ use super::{Metadata, rejected};
 use crate::cluster::topic_config::CLEANUP_PAUSED;
 use crate::cluster::view::PartitionView;
 use crate::cluster::{NodeId, ReplicaId};
+use crate::error::Reason;
 use crate::internal_topics::is_internal;
 
 /// Number of ids skipped per counter. It exceeds what the lost commands can have issued.
@@ -47,7 +48,10 @@ impl Metadata {
             return MetadataOutcome::default();
         }
         let Ok(producer_id_floor) = i64::try_from(id_floor) else {
-            return rejected("INVALID_ARGUMENT", &format!("the id floor {id_floor} is too high"));
+            return rejected(
+                Reason::InvalidArgument,
+                &format!("the id floor {id_floor} is too high"),
+            );
         };
         self.id_floor = id_floor;
         self.feature_level = self.feature_level.max(replay::RECOVERY);

@@ -22,7 +22,8 @@ use crate::cluster::settings::names::check_topic_name;
 use crate::cluster::view::TopicView;
 use crate::cluster::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::{
-    Argument, BrokerError, CapacityLimit, MirrorErrorKind, QueueErrorKind, check_feature_level,
+    Argument, BrokerError, CapacityLimit, MirrorErrorKind, QueueErrorKind, Reason,
+    check_feature_level,
 };
 use crate::internal_topics::is_internal;
 use crate::open_files;
@@ -99,7 +100,10 @@ impl Node {
             self.try_propose(&command).await.map(|outcome| (outcome, requested_at))
         };
         let (outcome, requested_at) = retries.run_with_timeout(REQUEST_TIMEOUT, attempt).await?;
-        if matches!(outcome.reason.as_str(), "TOPIC_EXISTS" | "QUEUE_EXISTS" | "MIRROR_EXISTS") {
+        if matches!(
+            outcome.reason.parse(),
+            Ok(Reason::TopicExists | Reason::QueueExists | Reason::MirrorExists)
+        ) {
             // The loser of a race then uses what the winner created. Other rejections do not
             // wait, because a removed node never applies them.
             self.wait_applied(outcome.applied_index).await?;
@@ -116,8 +120,8 @@ impl Node {
 
     /// Makes one attempt. Every error is retriable.
     async fn try_propose(&self, command: &MetadataCommand) -> Result<MetadataOutcome, BrokerError> {
-        let failed = |reason: &str| match reason {
-            "OUTCOME_UNKNOWN" | "INTERNAL" => response_lost(),
+        let failed = |reason| match reason {
+            Reason::OutcomeUnknown | Reason::Internal => response_lost(),
             _ => BrokerError::NotReady {
                 why: "the metadata group has no leader; a majority of the nodes must be up".into(),
             },
@@ -131,7 +135,7 @@ impl Node {
         let request = ProposeMetadataRequest { command: Some(command.clone()) };
         match self.inner.deps.calls.propose_metadata(&address, request).await {
             Ok(response) => Ok(response.outcome.unwrap_or_default()),
-            Err(PeerError::Refused { reason, .. }) => Err(failed(&reason)),
+            Err(PeerError::Refused { reason, .. }) => Err(failed(reason)),
             Err(PeerError::Unreachable { .. }) => Err(response_lost()),
         }
     }
@@ -537,28 +541,34 @@ pub(super) fn outcome_to_result(
         Some(Command::CreateQueue(create)) => create.topic.clone(),
         _ => String::new(),
     };
-    if let Some(kind) = MirrorErrorKind::from_reason(&outcome.reason) {
+    let reason = Reason::from_wire(&outcome.reason);
+    if let Some(kind) = MirrorErrorKind::from_reason(reason) {
         return Err(kind.error(outcome.message));
     }
     if let Some(kind) = Argument::from_code(&outcome.reason) {
         return Err(BrokerError::Argument { kind, field: outcome.field, why: outcome.message });
     }
-    match outcome.reason.as_str() {
-        "" => Ok(outcome),
-        "TOPIC_EXISTS" => Err(BrokerError::TopicExists { topic }),
-        "UNKNOWN_TOPIC" => Err(BrokerError::UnknownTopic { topic }),
-        "REGISTRY_FULL" => {
+    // The state machine also has codes that no client sees.
+    match (reason, outcome.reason.as_str()) {
+        (_, "") => Ok(outcome),
+        (Reason::TopicExists, _) => Err(BrokerError::TopicExists { topic }),
+        (Reason::UnknownTopic, _) => Err(BrokerError::UnknownTopic { topic }),
+        (_, "REGISTRY_FULL") => {
             Err(BrokerError::Overloaded { what: "the service registry", limit: outcome.message })
         }
-        "TOO_MANY_TOPICS" => Err(CapacityLimit::Topics.exceeded(outcome.message)),
-        "TOO_MANY_PARTITIONS" => Err(CapacityLimit::Partitions.exceeded(outcome.message)),
-        "TOO_MANY_QUEUES" => Err(CapacityLimit::Queues.exceeded(outcome.message)),
-        "TOO_MANY_TOPIC_QUEUES" => Err(CapacityLimit::TopicQueues.exceeded(outcome.message)),
-        "QUEUE_EXISTS" => Err(QueueErrorKind::Exists.error(outcome.message)),
-        "UNKNOWN_QUEUE" => Err(QueueErrorKind::Unknown.error(outcome.message)),
-        "NOT_AUTHENTICATED" => Err(BrokerError::NotAuthenticated { why: outcome.message }),
-        "NOT_ALLOWED" => Err(BrokerError::NotAllowed { why: outcome.message }),
-        REQUEST_EXPIRED | "NOT_READY" => Err(BrokerError::NotReady { why: outcome.message }),
+        (_, "TOO_MANY_TOPICS") => Err(CapacityLimit::Topics.exceeded(outcome.message)),
+        (_, "TOO_MANY_PARTITIONS") => Err(CapacityLimit::Partitions.exceeded(outcome.message)),
+        (_, "TOO_MANY_QUEUES") => Err(CapacityLimit::Queues.exceeded(outcome.message)),
+        (_, "TOO_MANY_TOPIC_QUEUES") => Err(CapacityLimit::TopicQueues.exceeded(outcome.message)),
+        (Reason::QueueExists, _) => Err(QueueErrorKind::Exists.error(outcome.message)),
+        (Reason::UnknownQueue, _) => Err(QueueErrorKind::Unknown.error(outcome.message)),
+        (Reason::NotAuthenticated, _) => {
+            Err(BrokerError::NotAuthenticated { why: outcome.message })
+        }
+        (Reason::NotAllowed, _) => Err(BrokerError::NotAllowed { why: outcome.message }),
+        (Reason::NotReady, _) | (_, REQUEST_EXPIRED) => {
+            Err(BrokerError::NotReady { why: outcome.message })
+        }
         _ if !outcome.field.is_empty() => {
             Err(BrokerError::InvalidArgument { field: outcome.field, why: outcome.message })
         }

@@ -12,7 +12,7 @@ use crate::cluster::node::Node;
 use crate::cluster::peer::PeerError;
 use crate::cluster::view::TopicView;
 use crate::cluster::{METADATA_GROUP, NodeId};
-use crate::error::{BrokerError, data_dir_advice};
+use crate::error::{BrokerError, Reason, data_dir_advice};
 use crate::replica::RetiredCopy;
 
 /// The copies that no longer serve, as one node reaches them.
@@ -108,7 +108,7 @@ impl SetAsideCopies<'_> {
             return Err(unavailable("is not alive".into()));
         }
         match self.0.inner.deps.calls.inspect_set_aside(&address, request).await {
-            Err(PeerError::Refused { reason, message, .. }) if reason == "INVALID_ARGUMENT" => {
+            Err(PeerError::Refused { reason: Reason::InvalidArgument, message, .. }) => {
                 Err(invalid(&format!("node {node}"), message))
             }
             Ok(response) if !response.disk_error.is_empty() => {

@@ -99,7 +99,7 @@ fn invalid_instance_is_rejected_with_field_and_limit() {
     ];
     for (instance, expected) in cases {
         let error = validate_instance(instance).unwrap_err();
-        assert_eq!(error.reason(), "INVALID_ARGUMENT");
+        assert_eq!(error.reason().as_str(), "INVALID_ARGUMENT");
         assert!(error.to_string().contains(expected), "{error}");
     }
 }

@@ -41,7 +41,11 @@ mod tests {
             assert!(check_topic_name(good).is_ok(), "{good}");
         }
         for bad in ["", ".", "..", "a/b", "a b", "a\0", "ä", &"x".repeat(250)] {
-            assert_eq!(check_topic_name(bad).unwrap_err().reason(), "INVALID_ARGUMENT", "{bad}");
+            assert_eq!(
+                check_topic_name(bad).unwrap_err().reason().as_str(),
+                "INVALID_ARGUMENT",
+                "{bad}"
+            );
         }
         let long = check_topic_name(&"x".repeat(20 << 10)).unwrap_err().to_string();
         assert!(long.len() < 300 && long.contains("20480 bytes"), "{long}");

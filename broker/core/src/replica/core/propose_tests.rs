@@ -49,7 +49,10 @@ fn changes_to_queues_need_their_leader_epoch() {
             QueuesEntry { metadata_index: 1, ..QueuesEntry::default() }.encode_to_vec().into();
         let token = group.propose(1, ProposalBody::Queues { entry, leader_epoch });
         group.run(|group| group.responses.contains_key(&token));
-        assert_eq!(group.responses[&token].as_ref().map(drop).map_err(|it| it.reason()), expected);
+        assert_eq!(
+            group.responses[&token].as_ref().map(drop).map_err(|it| it.reason().as_str()),
+            expected
+        );
     }
     assert_eq!(group.core(1).queue_states().metadata_index, 1);
 }

@@ -359,7 +359,7 @@ impl Group {
             }))) => {
                 format!("ends at {next_offset}")
             }
-            Some(Err(error)) => error.reason().to_owned(),
+            Some(Err(error)) => error.reason().as_str().to_owned(),
         }
     }
 

@@ -110,7 +110,7 @@ impl World {
                 }
                 Ok(CoreResponse::Appended(it)) => Expected::Appended(it.base_offset),
                 Ok(other) => panic!("{other:?}"),
-                Err(error) => Expected::Rejected(error.reason()),
+                Err(error) => Expected::Rejected(error.reason().as_str()),
             };
             assert_eq!(response, expected);
         }

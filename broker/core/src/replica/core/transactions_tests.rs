@@ -58,7 +58,7 @@ fn outcome(group: &mut Group, body: ProposalBody) -> &'static str {
         None => "waiting",
         Some(Ok(CoreResponse::Appended(appended))) if appended.duplicate => "duplicate",
         Some(Ok(_)) => "ok",
-        Some(Err(error)) => error.reason(),
+        Some(Err(error)) => error.reason().as_str(),
     }
 }
 

@@ -236,7 +236,7 @@ impl World {
     }
 
     fn handle_error(&mut self, index: usize, sequence: i32, node: u64, error: &BrokerError) {
-        let reason = error.reason();
+        let reason = error.reason().as_str();
         self.log_event(format_args!("{}:{sequence} rejected by {node}: {reason}", index + 1));
         match error {
             BrokerError::DiskFull => self.counters.count("rejected: disk full"),

@@ -105,7 +105,7 @@ impl World {
             }
             Ok(other) => panic!("unexpected response to a read: {other:?}"),
             Err(error) => {
-                let reason = error.reason();
+                let reason = error.reason().as_str();
                 self.log_event(format_args!("{node} rejects an end offset request: {reason}"));
                 self.counters.count("end offset requests rejected");
             }

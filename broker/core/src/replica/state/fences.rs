@@ -86,7 +86,9 @@ mod tests {
     use super::*;
 
     fn check(fences: &Fences, name: &str, epoch: u64) -> Result<(), &'static str> {
-        fences.check(&FenceClaim { name: name.to_owned(), epoch }).map_err(|error| error.reason())
+        fences
+            .check(&FenceClaim { name: name.to_owned(), epoch })
+            .map_err(|error| error.reason().as_str())
     }
 
     #[test]

@@ -408,7 +408,10 @@ mod tests {
         producers.stage(&first, RememberedBatch::new(&first, 10, 2, 0, 5));
         assert!(producers.check(&header(7, 0, 1, 1)).unwrap().is_none());
         producers.unstage();
-        assert_eq!(producers.check(&header(7, 0, 1, 1)).unwrap_err().reason(), "UNKNOWN_PRODUCER");
+        assert_eq!(
+            producers.check(&header(7, 0, 1, 1)).unwrap_err().reason().as_str(),
+            "UNKNOWN_PRODUCER"
+        );
     }
 
     #[test]
@@ -428,17 +431,20 @@ mod tests {
         }
         assert!(producers.check(&header(7, 0, 1, 1)).unwrap().is_some());
         let error = producers.check(&header(7, 0, 0, 1)).unwrap_err();
-        assert_eq!(error.reason(), "OUT_OF_ORDER_SEQUENCE");
+        assert_eq!(error.reason().as_str(), "OUT_OF_ORDER_SEQUENCE");
     }
 
     #[test]
     fn a_gap_is_out_of_order_and_an_unknown_producer_must_start_at_zero() {
         let mut producers = Producers::default();
-        assert_eq!(producers.check(&header(7, 0, 4, 1)).unwrap_err().reason(), "UNKNOWN_PRODUCER");
+        assert_eq!(
+            producers.check(&header(7, 0, 4, 1)).unwrap_err().reason().as_str(),
+            "UNKNOWN_PRODUCER"
+        );
         record(&mut producers, &header(7, 0, 0, 2), (10, 2, 0, 5));
         assert!(producers.check(&header(7, 0, 2, 1)).unwrap().is_none());
         assert_eq!(
-            producers.check(&header(7, 0, 3, 1)).unwrap_err().reason(),
+            producers.check(&header(7, 0, 3, 1)).unwrap_err().reason().as_str(),
             "OUT_OF_ORDER_SEQUENCE"
         );
     }
@@ -449,7 +455,10 @@ mod tests {
         record(&mut producers, &header(7, 0, 0, 2), (10, 2, 0, 5));
         assert!(producers.check(&header(7, 1, 0, 1)).unwrap().is_none());
         record(&mut producers, &header(7, 1, 0, 1), (11, 2, 2, 5));
-        assert_eq!(producers.check(&header(7, 0, 2, 1)).unwrap_err().reason(), "PRODUCER_FENCED");
+        assert_eq!(
+            producers.check(&header(7, 0, 2, 1)).unwrap_err().reason().as_str(),
+            "PRODUCER_FENCED"
+        );
     }
 
     #[test]

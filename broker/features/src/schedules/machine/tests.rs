@@ -126,7 +126,9 @@ impl Fixture {
     }
 
     fn call(&mut self, request: Request) -> Result<Vec<v1::Schedule>, &'static str> {
-        self.iterate(|it| it.serve(request)).map(|it| it.schedules).map_err(|it| it.reason())
+        self.iterate(|it| it.serve(request))
+            .map(|it| it.schedules)
+            .map_err(|it| it.reason().as_str())
     }
 
     fn listed(&mut self) -> Vec<(String, ScheduleState)> {

@@ -165,7 +165,8 @@ impl Coordinator {
             if let Message::Call { id, request, expires_at, .. } = call
                 && now.monotonic <= expires_at
             {
-                let result = machine.serve(*request).map(drop).map_err(|error| error.reason());
+                let result =
+                    machine.serve(*request).map(drop).map_err(|error| error.reason().as_str());
                 self.responses.push((from, Message::Response { id, result }));
             }
         }

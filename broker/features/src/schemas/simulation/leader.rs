@@ -139,7 +139,7 @@ impl Leader {
             response.try_recv().map(|result| results.push((*to, *id, result))).is_err()
         });
         for (to, id, result) in results {
-            let result = result.map(Box::new).map_err(|error| error.reason());
+            let result = result.map(Box::new).map_err(|error| error.reason().as_str());
             let response = Message::Response { id, result };
             context.rpcs.send(cluster, Address::Node(self.node), to, response);
         }

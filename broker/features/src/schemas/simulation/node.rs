@@ -85,7 +85,7 @@ impl Node {
                 match self.local.prepare(request, ImportSource::Highwater) {
                     Ok(Prepared::New(registration)) => Ok(Request::Register(registration)),
                     Ok(Prepared::Existing(version)) => Err(Ok(Some(version))),
-                    Err(error) => Err(Err(error.reason())),
+                    Err(error) => Err(Err(error.reason().as_str())),
                 }
             }
         };
@@ -99,7 +99,7 @@ impl Node {
 
     fn resolve(&self, id: i32) -> Outcome {
         let found = self.local.registry.read().version_with(SchemaKey::Id(id), &|_| true);
-        found.map(Some).map_err(|error| error.reason())
+        found.map(Some).map_err(|error| error.reason().as_str())
     }
 
     fn call(

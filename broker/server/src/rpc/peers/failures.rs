@@ -8,6 +8,7 @@ use tonic::Status;
 use tonic_types::StatusExt;
 
 use crate::cluster::peer::PeerError;
+use crate::error::Reason;
 use crate::rpc::status::DOMAIN;
 
 /// Converts a status. One without Highwater's error details came from the transport.
@@ -15,7 +16,7 @@ pub(in crate::rpc) fn peer_error(address: &str, status: &Status) -> PeerError {
     match status.get_details_error_info() {
         Some(info) if info.domain == DOMAIN => PeerError::Refused {
             address: address.to_owned(),
-            reason: info.reason,
+            reason: Reason::from_wire(&info.reason),
             message: status.message().to_owned(),
             metadata: info.metadata.into_iter().collect(),
         },

@@ -302,7 +302,7 @@ mod tests {
             calls.call_queue(&address, Default::default()).await.unwrap_err(),
         ] {
             assert!(
-                matches!(&error, PeerError::Refused { reason, .. } if reason == "NOT_LEADER"),
+                matches!(&error, PeerError::Refused { reason, .. } if reason.as_str() == "NOT_LEADER"),
                 "{error}"
             );
         }

@@ -130,6 +130,6 @@ mod tests {
     fn truncated_request_is_invalid() {
         let whole = request(1, FIELD_BYTES_MIN * EVENTS_MAX);
         let error = decode(whole.slice(..whole.len() - 1)).unwrap_err();
-        assert_eq!(error.reason(), "INVALID_ARGUMENT");
+        assert_eq!(error.reason().as_str(), "INVALID_ARGUMENT");
     }
 }

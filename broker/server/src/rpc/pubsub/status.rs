@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use tonic::{Code, Status};
 
+use crate::error::Reason;
 use crate::rpc::status::{code, with_code};
 use crate::service::error::error_metadata;
 use crate::service::{CallError, PublishError};
@@ -38,10 +39,10 @@ fn metadata(error: &CallError) -> BTreeMap<String, String> {
 fn build(error: &CallError, metadata: BTreeMap<String, String>, is_safe_to_repeat: bool) -> Status {
     let reason = error.reason();
     // Every node would fail in the same way, until an operator or retention frees space.
-    let may_help = error.is_transient() && reason != "DISK_FULL";
+    let may_help = error.is_transient() && reason != Reason::DiskFull;
     let (code, message) = match (may_help, is_safe_to_repeat, reason) {
         (false, _, _) => (code(reason), error.to_string()),
-        (true, true, "NOT_LEADER" | "NOT_COORDINATOR") => {
+        (true, true, Reason::NotLeader | Reason::NotCoordinator) => {
             let message = "a partition has no leader that this node can reach; retry the call";
             (Code::Unavailable, message.to_owned())
         }

@@ -18,7 +18,6 @@ use super::{CallError, run_blocking, wire_offset};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::Node;
-use crate::cluster::peer::PeerCalls;
 use crate::config::Config;
 use crate::env::Tasks;
 use crate::error::BrokerError;
@@ -30,7 +29,6 @@ const UNCOMMITTED_MAX: usize = 100_000;
 /// Takes a backup's cut, and checks the capacity for a restore.
 pub(crate) struct BackupService {
     node: Node,
-    calls: Arc<dyn PeerCalls>,
     tasks: Tasks,
     config: Arc<Config>,
     transactions: Transactions,
@@ -42,7 +40,6 @@ impl BackupService {
     pub(super) fn new(shared: &Shared, group_service: &Arc<GroupService>) -> Arc<Self> {
         Arc::new(Self {
             node: shared.node.clone(),
-            calls: Arc::clone(&shared.calls),
             tasks: shared.tasks.clone(),
             config: Arc::clone(&shared.config),
             transactions: shared.transactions.clone(),
@@ -61,7 +58,7 @@ impl BackupService {
         self.authorizer.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
         let local = || self.transactions.pause_commits(request);
         let call = Call::PauseCommits(request);
-        Forwarding::repeatable(&self.node, timeout).call(&*self.calls, call, local).await
+        Forwarding::repeatable(&self.node, timeout).call(call, local).await
     }
 
     pub(crate) async fn resume_commits(
@@ -73,7 +70,7 @@ impl BackupService {
         self.authorizer.authorize_admin(principal, Operation::ALTER, Resource::Cluster).await?;
         let local = || self.transactions.resume_commits(request);
         let call = Call::ResumeCommits(request);
-        Forwarding::repeatable(&self.node, timeout).call(&*self.calls, call, local).await
+        Forwarding::repeatable(&self.node, timeout).call(call, local).await
     }
 
     /// Describes the committed records of a partition. Requires `consume` on the topic.
@@ -86,7 +83,7 @@ impl BackupService {
         self.authorizer.authorize(principal, Right::Consume, Resource::Topic(&request.topic))?;
         let local = || self.partition_cut_here(&request);
         let call = Call::GetPartitionCut(request.clone());
-        Forwarding::repeatable(&self.node, timeout).call(&*self.calls, call, local).await
+        Forwarding::repeatable(&self.node, timeout).call(call, local).await
     }
 
     /// Describes the committed records of a partition that this node leads.

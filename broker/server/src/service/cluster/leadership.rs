@@ -11,7 +11,7 @@ use highwater_wire::{internal, v1};
 use super::ClusterService;
 use crate::access::Principal;
 use crate::cluster::{GroupId, NodeId, PartitionView, ReplicaStates, SharedView, TopicView};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::service::error::{CallError, from_peer};
 
 /// How long the target of a transfer has to win its election.
@@ -105,7 +105,7 @@ impl ClusterService {
         match self.node.retry_at_leader(|| self.transfer(&request)).await {
             Ok(_) => Ok(Election::Elected),
             // The replica has just become unreachable, or does not vote yet.
-            Err(error) if ["TIMEOUT", "INVALID_ARGUMENT"].contains(&error.reason()) => {
+            Err(error) if [Reason::Timeout, Reason::InvalidArgument].contains(&error.reason()) => {
                 Ok(Election::PreferredUnavailable)
             }
             Err(error) => Err(error),

@@ -409,7 +409,7 @@ mod tests {
     fn corrupt_stored_batch_is_an_error_not_a_panic() {
         let junk = (0, 1, Bytes::from_static(b"junk"));
         let outcome = attempt(&budget(4), 0, [junk], UNBOUNDED, Reservation::default());
-        assert_eq!(outcome.unwrap_err().reason(), "INTERNAL");
+        assert_eq!(outcome.unwrap_err().reason().as_str(), "INTERNAL");
     }
 
     #[test]

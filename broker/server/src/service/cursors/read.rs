@@ -16,7 +16,7 @@ use super::cursor::LogPosition;
 use crate::backoff::Backoff;
 use crate::budget::Reservation;
 use crate::cluster::{NodeId, SharedView, TopicView};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::service::consume::decode;
 use crate::service::consume::many_partitions::{ResponseMemory, SLICE_BYTES_MAX, needs_fetch};
 use crate::service::error::{CallError, from_peer};
@@ -209,7 +209,7 @@ impl CursorService {
         // Checked after the read, so that a recovery between the two cannot go unnoticed.
         let may_be_truncated = position.epoch.is_some_and(|epoch| match &outcome {
             Ok((fetched, _)) => may_span_recovery(epoch, fetched.leader_epoch),
-            Err(error) => error.reason() == "OFFSET_OUT_OF_RANGE",
+            Err(error) => error.reason() == Reason::OffsetOutOfRange,
         });
         if may_be_truncated
             && let Some(next) = self.divergence(&topic.name, &topic.id, partition, position).await?
@@ -329,10 +329,14 @@ pub(super) fn unavailable(topic: &str, partitions: &[u32], cause: Option<CallErr
 
 /// Whether the error means that a partition has no leader, or that its leader does not respond.
 pub(crate) fn is_leader_unavailable(error: &CallError) -> bool {
-    matches!(error.reason(), "NOT_LEADER" | "NOT_READY" | "TIMEOUT" | "QUARANTINED")
+    matches!(
+        error.reason(),
+        Reason::NotLeader | Reason::NotReady | Reason::Timeout | Reason::Quarantined
+    )
 }
 
 /// Whether the error is transient: an election, a repair, a lack of memory, or a store outage.
 pub(super) fn is_transient(error: &CallError) -> bool {
-    is_leader_unavailable(error) || matches!(error.reason(), "OVERLOADED" | "REMOTE_UNAVAILABLE")
+    is_leader_unavailable(error)
+        || matches!(error.reason(), Reason::Overloaded | Reason::RemoteUnavailable)
 }

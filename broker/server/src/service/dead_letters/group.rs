@@ -22,7 +22,7 @@ use super::writers::Writers;
 use super::{DeadLetterService, Outcome, PAGE_LETTERS, Request, ReturnedLetters, STEP_TIME_MAX};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::groups::dead_letter_topic_of;
 use crate::groups::requeue_group_of;
 use crate::net::InFlight;
@@ -33,8 +33,13 @@ use crate::service::error::invalid;
 use crate::service::{CallError, Isolation, offset_range, wire_offset};
 
 /// The errors that concern one letter, and do not end a redrive.
-const REJECTIONS: [&str; 5] =
-    ["UNKNOWN_TOPIC", "UNKNOWN_PARTITION", "INVALID_BATCH", "INVALID_ARGUMENT", "TOO_LARGE"];
+const REJECTIONS: [Reason; 5] = [
+    Reason::UnknownTopic,
+    Reason::UnknownPartition,
+    Reason::InvalidBatch,
+    Reason::InvalidArgument,
+    Reason::TooLarge,
+];
 
 impl DeadLetterService {
     pub(super) fn authorize_group_letters(
@@ -337,7 +342,7 @@ impl Pass<'_> {
                 self.outcome.republished += 1;
             }
             // Another letter of the same event may give another reason in its headers.
-            Err(failed) if failed.error.reason() != "ID_REUSED" => return Err(failed.error),
+            Err(failed) if failed.error.reason() != Reason::IdReused => return Err(failed.error),
             _ => self.outcome.dismissed += 1,
         }
         Ok(())

@@ -41,7 +41,7 @@ use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{Node, QueueView};
 use crate::env::Clock;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::net::InFlight;
 use crate::queues::letters_done;
 
@@ -141,7 +141,7 @@ impl DeadLetterService {
         self.authorizer.authorize(principal, Right::Consume, Resource::Topic(topic))?;
         let mut cursor = match self.letter_cursor(principal, topic, &request).await {
             // The queue still reports the letters that were deleted with their topic.
-            Err(error) if queue.is_some() && error.reason() == "UNKNOWN_TOPIC" => {
+            Err(error) if queue.is_some() && error.reason() == Reason::UnknownTopic => {
                 Default::default()
             }
             cursor => cursor?,
@@ -183,7 +183,7 @@ impl DeadLetterService {
                 Err(error)
                     if may_postpone
                         && !cursor.is_second_round
-                        && error.reason() == "OVERLOADED" =>
+                        && error.reason() == Reason::Overloaded =>
                 {
                     cursor.full_partition.get_or_insert(cursor.partition);
                     Default::default()

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures::{FutureExt, TryFutureExt};
 use highwater_wire::coverage::Coverage;
 use highwater_wire::internal::forwarded_request::Call;
 use highwater_wire::v1;
@@ -96,7 +97,7 @@ impl GroupService {
         let local = || self.describe_group_here(request.group.clone());
         let call = Call::DescribeGroup(request.clone());
         let forwarding = Forwarding::repeatable(&self.node, timeout);
-        let mut described = forwarding.call(&*self.calls, call, local).await?;
+        let mut described = forwarding.call(call, local).await?;
         hide_topics(&mut described, self.authorizer.topic_filter(principal));
         Ok(described)
     }
@@ -180,11 +181,12 @@ impl GroupService {
     ) -> Result<(), CallError> {
         self.authorizer.authorize_group_deletion(principal, group).await?;
         let local = || self.delete_group_here(group);
-        let forward = |address: String| async move {
-            let request = v1::GroupServiceDeleteRequest { group: group.to_owned() };
-            self.calls.forward_delete_group(&address, request).await.map(drop)
-        };
-        Forwarding::at_most_once(&self.node).run(local, forward).await?;
+        let request = v1::GroupServiceDeleteRequest { group: group.to_owned() };
+        Forwarding::at_most_once(&self.node)
+            .run(local, |calls, to| {
+                calls.forward_delete_group(to, request.clone()).map_ok(drop).boxed()
+            })
+            .await?;
         self.statistics_cache.invalidate(&*self.clock);
         Ok(())
     }

@@ -25,7 +25,7 @@ impl GroupService {
         let local = || self.pending_offsets_at_coordinator(&request.group);
         let call = Call::ListPendingOffsets(request.clone());
         let forwarding = Forwarding::repeatable(&self.node, timeout);
-        let listed = forwarding.call(&*self.calls, call, local).await?;
+        let listed = forwarding.call(call, local).await?;
         Ok(self.visible_pending_offsets(principal, listed.offsets))
     }
 

@@ -25,7 +25,6 @@ use crate::cluster::{MirrorState, QueueSettings, QueueView, SharedView, TopicVie
 use crate::error::BrokerError;
 use crate::mirrors::source::InventoryPart;
 use crate::mirrors::target::concurrently;
-use crate::schedules::ScheduleError;
 use crate::service::CallError;
 use crate::service::share_queues::find_queue;
 
@@ -90,7 +89,7 @@ impl MirrorService {
     /// After an error, the mirror keeps its last counts, which a failover then reports.
     async fn count_schedules(&self, principal: &Principal) -> Result<SourceInventory, BrokerError> {
         let deadline = self.schedules.deadline(Some(NODE_WAIT_MAX));
-        let not_ready = |error: ScheduleError| BrokerError::NotReady { why: error.to_string() };
+        let not_ready = |error: CallError| BrokerError::NotReady { why: error.to_string() };
         let may_see = |topic: &str| self.authorizer.may_see(principal, Resource::Topic(topic));
         let mut inventory = SourceInventory::default();
         if self.node.shared_view().feature_level >= feature_level::SCHEDULE_COUNTS {

@@ -16,7 +16,7 @@ use crate::groups::{CommittedOffset, NewOffset};
 use crate::service::FaultPoint;
 use crate::service::consume::fetch::start;
 use crate::service::cursors::cursor::Cursor;
-use crate::service::error::{CallError, from_leader, from_peer};
+use crate::service::error::CallError;
 use crate::service::forwarding::Forwarding;
 
 /// The number of positions that a reset resolves concurrently.
@@ -39,7 +39,7 @@ impl OffsetService {
         }
         let local = || self.advance_offsets_here(request.clone());
         let call = Call::AdvanceOffsets(request.clone());
-        Forwarding::repeatable(&self.node, timeout).call(&*self.calls, call, local).await
+        Forwarding::repeatable(&self.node, timeout).call(call, local).await
     }
 
     /// Commits offsets of an empty group that this node coordinates, unless they are lower.
@@ -62,11 +62,10 @@ impl OffsetService {
     ) -> Result<v1::FetchOffsetsResponse, CallError> {
         self.authorizer.authorize(principal, Right::See, Resource::Group(group))?;
         let local = || self.fetch_offsets_here(group);
-        let forward = |address: String| async move {
-            let request = v1::FetchOffsetsRequest { group: group.to_owned() };
-            self.calls.forward_fetch_offsets(&address, request).await
-        };
-        let mut fetched = Forwarding::repeatable(&self.node, timeout).run(local, forward).await?;
+        let request = v1::FetchOffsetsRequest { group: group.to_owned() };
+        let mut fetched = Forwarding::repeatable(&self.node, timeout)
+            .run(local, |calls, to| calls.forward_fetch_offsets(to, request.clone()))
+            .await?;
         let mut is_visible = self.authorizer.topic_filter(principal);
         fetched.offsets.retain(|it| is_visible(&it.topic));
         Ok(fetched)
@@ -105,15 +104,14 @@ impl OffsetService {
         timeout: Option<Duration>,
     ) -> Result<v1::ResetOffsetsResponse, CallError> {
         let local = || self.reset_offsets_here(request.clone());
-        let forward = |address: String| async move {
-            self.calls.forward_reset_offsets(&address, request.clone()).await
-        };
         let forwarding = match request.dry_run {
             true => Forwarding::repeatable(&self.node, timeout),
             // A repeated reset to the end would also skip the events that have arrived meanwhile.
             false => Forwarding::at_most_once(&self.node),
         };
-        let reset = forwarding.run(local, forward).await?;
+        let reset = forwarding
+            .run(local, |calls, to| calls.forward_reset_offsets(to, request.clone()))
+            .await?;
         if !request.dry_run {
             self.statistics_cache.invalidate(&*self.clock);
         }
@@ -223,33 +221,12 @@ impl OffsetService {
         group: &str,
     ) -> Result<v1::FetchOffsetsResponse, CallError> {
         let request = v1::FetchOffsetsRequest { group: group.to_owned() };
-        self.at_coordinator(
-            async { Ok(self.fetch_offsets_here(group).await?) },
-            |address| async move {
-                self.calls.forward_fetch_offsets(&address, request).await.map_err(from_peer)
-            },
-        )
-        .await
-    }
-
-    /// Runs `local`. If another node coordinates the group, calls `forward` with that node's
-    /// address.
-    pub(in crate::service) async fn at_coordinator<T, Forwarded>(
-        &self,
-        local: impl Future<Output = Result<T, CallError>>,
-        forward: impl FnOnce(String) -> Forwarded,
-    ) -> Result<T, CallError>
-    where
-        Forwarded: Future<Output = Result<T, CallError>>,
-    {
-        match local.await {
-            Err(CallError::Local(BrokerError::NotCoordinator { leader: Some(leader) }))
-                if leader != self.node.id() =>
-            {
-                forward(self.node.internal_address_of(leader)?).await
-            }
-            outcome => outcome,
-        }
+        let local = || self.fetch_offsets_here(group);
+        self.node
+            .call_leader(RetryMode::ReadOnce, None, local, |calls, to| {
+                calls.forward_fetch_offsets(to, request.clone())
+            })
+            .await
     }
 
     /// Commits a reader's cursor for a group, wherever the coordinator is. An earlier cursor moves
@@ -283,21 +260,12 @@ impl OffsetService {
         &self,
         request: v1::CommitOffsetsRequest,
     ) -> Result<(), CallError> {
-        let request = &request;
-        let attempt = || {
-            self.at_coordinator(
-                async move { Ok(self.commit_offsets_here(request.clone()).await?) },
-                move |address| async move {
-                    self.calls
-                        .forward_commit_offsets(&address, request.clone())
-                        .await
-                        .map_err(from_leader)
-                },
-            )
-        };
-        let mut retries =
-            self.node.retries(RetryMode::IdempotentWrite("the group coordinator"), None);
-        retries.run(attempt).await.map(drop)
+        let mode = RetryMode::IdempotentWrite("the group coordinator");
+        let local = || self.commit_offsets_here(request.clone());
+        let committed = self.node.call_leader(mode, None, local, |calls, to| {
+            calls.forward_commit_offsets(to, request.clone())
+        });
+        committed.await.map(drop)
     }
 
     /// Returns a cursor at a group's committed offsets. Partitions without one start at `position`.

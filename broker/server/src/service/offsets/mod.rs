@@ -12,14 +12,12 @@ use super::invalidation::Invalidation;
 use super::partitions::PartitionService;
 use super::shared::Shared;
 use crate::cluster::Node;
-use crate::cluster::peer::PeerCalls;
 use crate::env::Clock;
 use crate::groups::Groups;
 
 /// Reads and changes a group's offsets at its coordinator.
 pub(crate) struct OffsetService {
     node: Node,
-    calls: Arc<dyn PeerCalls>,
     clock: Arc<dyn Clock>,
     groups: Groups,
     faults: Faults,
@@ -37,7 +35,6 @@ impl OffsetService {
     ) -> Arc<Self> {
         Arc::new(Self {
             node: shared.node.clone(),
-            calls: Arc::clone(&shared.calls),
             clock: Arc::clone(&shared.clock),
             groups: shared.groups.clone(),
             faults: shared.faults.clone(),

@@ -14,9 +14,10 @@ use super::PartitionService;
 use super::positions::check_epoch;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::forwarding::RetryMode;
 use crate::error::BrokerError;
 use crate::replica::{EpochEnd, PartitionHandle};
-use crate::service::error::{CallError, from_peer};
+use crate::service::error::CallError;
 use crate::service::{run_blocking, wire_offset};
 
 /// The longest wait for the remote store, where a lookup can do without it.
@@ -78,13 +79,10 @@ impl PartitionService {
         &self,
         request: &v1::FindEpochRequest,
     ) -> Result<v1::FindEpochResponse, CallError> {
+        let local = || self.find_epoch_here(request);
         self.node
-            .retry_at_leader(|| async {
-                let address = match self.find_epoch_here(request).await {
-                    Ok(response) => return Ok(response),
-                    Err(error) => self.node.forwarding_address(error)?,
-                };
-                self.calls.forward_find_epoch(&address, request.clone()).await.map_err(from_peer)
+            .call_leader(RetryMode::ReadOnce, None, local, |calls, to| {
+                calls.forward_find_epoch(to, request.clone())
             })
             .await
     }

@@ -13,11 +13,12 @@ use super::ProduceService;
 use super::append::AppendMode;
 use super::forwarding::{BatchResult, Dispatch};
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::forwarding::RetryMode;
 use crate::cluster::topic_config::requires_schemas;
-use crate::error::{BrokerError, ConditionError};
+use crate::error::{BrokerError, ConditionError, Reason};
 use crate::net::InFlight;
 use crate::replica::{Expectations, keyed_producer, stamp_fingerprint, stamped_fingerprint};
-use crate::service::error::{CallError, from_leader, invalid};
+use crate::service::error::{CallError, invalid};
 use crate::service::fault_hook::FaultPoint;
 use crate::service::{BatchOrigin, count, produce_timeout, reject_internal_topic, wire_offset};
 
@@ -111,8 +112,8 @@ impl ProduceService {
                 self.send_each(Dispatch { required: Some(&lookup), ..dispatch }, &probes).await;
             for (request, outcome) in std::mem::take(&mut requests).into_iter().zip(found) {
                 match outcome.as_ref().map_err(CallError::reason) {
-                    Err("ID_REUSED") => return vec![outcome],
-                    Err("WRONG_OFFSET") => requests.push(request),
+                    Err(Reason::IdReused) => return vec![outcome],
+                    Err(Reason::WrongOffset) => requests.push(request),
                     _ => outcomes.push(outcome),
                 }
             }
@@ -221,18 +222,12 @@ impl ProduceService {
         {
             self.authorizer.reauthorize(principal, Right::Publish, topic)?;
         }
-        self.node.retry_at_leader(|| self.claim_fence_at_leader(request)).await
-    }
-
-    async fn claim_fence_at_leader(
-        &self,
-        request: &v1::ClaimFenceRequest,
-    ) -> Result<v1::ClaimFenceResponse, CallError> {
-        let address = match self.claim_fence_here(request).await {
-            Ok(response) => return Ok(response),
-            Err(error) => self.node.forwarding_address(error)?,
-        };
-        self.calls.forward_claim_fence(&address, request.clone()).await.map_err(from_leader)
+        let local = || self.claim_fence_here(request);
+        self.node
+            .call_leader(RetryMode::AtMostOnce, None, local, |calls, to| {
+                calls.forward_claim_fence(to, request.clone())
+            })
+            .await
     }
 
     /// Claims a fence in a partition that this node leads; a forwarded request ends here.

@@ -16,7 +16,7 @@ use super::append::AppendMode;
 use crate::cluster::forwarding::{ATTEMPT_TIMEOUT, Deadline, RetryMode};
 use crate::cluster::peer::PeerError;
 use crate::cluster::{NodeId, SharedView};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::net::InFlight;
 use crate::service::cursors::read::leader_of;
 use crate::service::error::{CallError, from_leader};
@@ -222,7 +222,9 @@ impl ProduceService {
             }
             // This node knows the partition, so one of the two is behind with the metadata. The
             // next attempt starts here again, and reports a deleted topic.
-            Err(error) if matches!(error.reason(), "UNKNOWN_TOPIC" | "UNKNOWN_PARTITION") => {
+            Err(error)
+                if matches!(error.reason(), Reason::UnknownTopic | Reason::UnknownPartition) =>
+            {
                 Err(BrokerError::NotLeader { leader: None }.into())
             }
             Err(error) => Err(error),

@@ -22,7 +22,7 @@ use super::size_limits::batch_limits;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::forwarding::RetryMode;
 use crate::cluster::topic_config::TopicConfig;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 
 use crate::net::{ByteBudget, InFlight};
 use crate::service::authorizer::audit::AUDIT_TOPIC;
@@ -339,7 +339,9 @@ fn combine(outcomes: Vec<BatchResult>, count: impl FnOnce(&BrokerError)) -> Batc
         return Err(error);
     }
     let why = match error.reason() {
-        "DISK_FULL" => "some partitions accepted their events, and the disk of another is full",
+        Reason::DiskFull => {
+            "some partitions accepted their events, and the disk of another is full"
+        }
         _ => "some partitions accepted their events and others failed",
     };
     Err(BrokerError::OutcomeUnknown { why }.into())
@@ -359,7 +361,7 @@ mod tests {
             (vec![rejected(), lost()], "OUTCOME_UNKNOWN"),
             (vec![rejected(), stored()], "OUTCOME_UNKNOWN"),
         ] {
-            assert_eq!(combine(outcomes, |_| {}).unwrap_err().reason(), reason);
+            assert_eq!(combine(outcomes, |_| {}).unwrap_err().reason().as_str(), reason);
         }
     }
 }

@@ -8,10 +8,11 @@ use highwater_wire::v1;
 
 use super::ProduceService;
 use crate::access::Principal;
+use crate::cluster::forwarding::RetryMode;
 use crate::error::BrokerError;
 use crate::net::InFlight;
 use crate::replica::{AppendTicket, PartitionHandle};
-use crate::service::error::{CallError, from_leader, invalid};
+use crate::service::error::{CallError, invalid};
 use crate::service::{reject_internal_topic, with_deferred_inputs};
 
 /// A restore of one partition in progress.
@@ -31,19 +32,12 @@ impl ProduceService {
         request: &v1::TopicServiceRestoreRequest,
     ) -> Result<v1::TopicServiceRestoreResponse, CallError> {
         self.authorizer.authorize_restore(principal, &request.name).await?;
-        self.node.retry_at_leader(|| self.restore_at_leader(in_flight, request)).await
-    }
-
-    async fn restore_at_leader(
-        &self,
-        in_flight: &InFlight,
-        request: &v1::TopicServiceRestoreRequest,
-    ) -> Result<v1::TopicServiceRestoreResponse, CallError> {
-        let address = match self.restore_here(in_flight, request).await {
-            Ok(response) => return Ok(response),
-            Err(error) => self.node.forwarding_address(error)?,
-        };
-        self.calls.forward_restore(&address, request.clone()).await.map_err(from_leader)
+        let local = || self.restore_here(in_flight, request);
+        self.node
+            .call_leader(RetryMode::AtMostOnce, None, local, |calls, to| {
+                calls.forward_restore(to, request.clone())
+            })
+            .await
     }
 
     /// Restores a part of a partition that this node leads; a forwarded request ends here.

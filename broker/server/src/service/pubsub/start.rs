@@ -60,7 +60,8 @@ mod tests {
     #[test]
     fn times_and_cursors_are_not_mistaken_for_each_other() {
         let now_ms = 1_357_034_400_000;
-        let parse = |text: &str| parse_start("orders", text, now_ms).map_err(|it| it.reason());
+        let parse =
+            |text: &str| parse_start("orders", text, now_ms).map_err(|it| it.reason().as_str());
         for (text, time_ms) in
             [("-1.5h", now_ms - 5_400_000), ("@-15m", now_ms - 900_000), ("1357034400000", now_ms)]
         {

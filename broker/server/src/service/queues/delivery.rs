@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::{QueueService, check_max};
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::cluster::QueueView;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::queues::{Demand, Holding, Message, PendingLocks, Sequel, Supply, Worker};
 use crate::service::{FaultPoint, memory_bytes, wire_offset};
 
@@ -107,7 +107,7 @@ impl QueueService {
                 async { self.queues.partition(queue, partition)?.acquire(worker, demand).await };
             let acquired = match acquiring.await {
                 Ok(acquired) => acquired,
-                Err(error) if error.reason() == "REMOTE_UNAVAILABLE" => {
+                Err(error) if error.reason() == Reason::RemoteUnavailable => {
                     unavailable = Some(error);
                     continue;
                 }

@@ -18,7 +18,7 @@ use super::{QueueService, count_or, worker_name};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::cluster::{NodeId, QueueView};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::queues::{Availability, Demand, Sequel, Worker};
 use crate::service::leader_watch::{CHECK_INTERVAL, LeaderWatch};
 use crate::service::{CallError, millis};
@@ -149,7 +149,7 @@ impl QueueService {
             let call = call_for(queue, Request::Acquire(demand.clone()));
             let (delivery, runs_alone) = match self.call_node(node, call).await {
                 Ok(response) => (response.delivery.unwrap_or_default(), response.runs_alone),
-                Err(error) if error.reason() == "REMOTE_UNAVAILABLE" => {
+                Err(error) if error.reason() == Reason::RemoteUnavailable => {
                     unavailable = Some(error);
                     continue;
                 }

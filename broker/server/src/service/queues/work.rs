@@ -21,7 +21,7 @@ use super::{QueueService, worker_name};
 use crate::access::Principal;
 use crate::budget::Reservation;
 use crate::cluster::{QueueView, SharedView};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::queues::{Availability, Demand, Disconnect, Supply, Worker};
 use crate::service::error::invalid;
 use crate::service::leader_watch::{LeaderWatch, check_reachable};
@@ -352,7 +352,7 @@ impl WorkSession {
         let demand = Demand { count_max, bytes_max, availability, started_at };
         let worker = self.worker.clone();
         let acquired = service.acquire_here(&queue, &worker, demand, self.next_partition).await;
-        if acquired.as_ref().is_err_and(|it| it.reason() == "REMOTE_UNAVAILABLE") {
+        if acquired.as_ref().is_err_and(|it| it.reason() == Reason::RemoteUnavailable) {
             self.postpone(pull);
             return Ok(());
         }

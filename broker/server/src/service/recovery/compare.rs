@@ -8,7 +8,7 @@ use highwater_wire::v1::{self, LostOffsets};
 
 use super::RecoveryService;
 use crate::cluster::SetAsideCopies;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::service::error::CallError;
 use crate::service::isolation::Isolation;
 
@@ -131,7 +131,7 @@ impl RecoveryService {
                     return Ok(if is_held { Counterpart::HeldBack } else { Counterpart::Other });
                 }
                 Ok(page) => parse(page.batches)?,
-                Err(error) if error.reason() != "OFFSET_OUT_OF_RANGE" => return Err(error),
+                Err(error) if error.reason() != Reason::OffsetOutOfRange => return Err(error),
                 Err(error) => {
                     return Ok(error
                         .log_start_above(offset)

@@ -21,7 +21,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::backoff::Backoff;
 use crate::cluster::check_service_name;
 use crate::cluster::peer::PeerError;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, Reason};
 use crate::service::error::{CallError, from_peer};
 use crate::service::quotas::buckets::Limit;
 use crate::service::quotas::throttle::PrepaidQuota;
@@ -181,9 +181,9 @@ impl RequestService {
                     Ok(reply) => return Ok(reply),
                     Err(error) => match error.reason() {
                         // No instance has received the request.
-                        "BUSY" => has_instances = true,
-                        "NO_RESPONDERS" => {}
-                        "RESPONDER_LOST" if request.idempotent => {
+                        Reason::Busy => has_instances = true,
+                        Reason::NoResponders => {}
+                        Reason::ResponderLost if request.idempotent => {
                             has_instances = true;
                             continue;
                         }
@@ -402,9 +402,9 @@ impl RequestService {
         let renewal = v1::RegistryServiceRenewRequest { service, id };
         loop {
             tokio::time::sleep(delay).await;
-            let renewed = self.node.retry_at_leader(|| self.renew_at_leader(&renewal)).await;
+            let renewed = self.renew_at_leader(&renewal).await;
             let outcome = match renewed {
-                Err(error) if error.reason() == "UNKNOWN_INSTANCE" => {
+                Err(error) if error.reason() == Reason::UnknownInstance => {
                     self.node.register_instance(instance.clone()).await.map_err(CallError::from)
                 }
                 renewed => renewed.map(|_| instance.clone()),

@@ -9,9 +9,10 @@ use highwater_wire::v1;
 
 use super::RequestService;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::forwarding::RetryMode;
 use crate::cluster::{Lease, Registry, ServiceInstances, check_service_name};
 use crate::error::BrokerError;
-use crate::service::error::{CallError, from_peer};
+use crate::service::error::CallError;
 
 impl RequestService {
     /// Returns this node's copy of the registry. Fails until the node has caught up, because
@@ -37,7 +38,7 @@ impl RequestService {
         request: &v1::RegistryServiceRenewRequest,
     ) -> Result<v1::RegistryServiceRenewResponse, CallError> {
         self.authorizer.authorize(principal, Right::Consume, Resource::Group(&request.service))?;
-        self.node.retry_at_leader(|| self.renew_at_leader(request)).await
+        self.renew_at_leader(request).await
     }
 
     pub(crate) async fn deregister_instance(
@@ -99,11 +100,12 @@ impl RequestService {
         &self,
         request: &v1::RegistryServiceRenewRequest,
     ) -> Result<v1::RegistryServiceRenewResponse, CallError> {
-        let address = match self.renew_here(request) {
-            Ok(response) => return Ok(response),
-            Err(error) => self.node.forwarding_address(error)?,
-        };
-        self.calls.forward_renew(&address, request.clone()).await.map_err(from_peer)
+        let local = || std::future::ready(self.renew_here(request));
+        self.node
+            .call_leader(RetryMode::ReadOnce, None, local, |calls, to| {
+                calls.forward_renew(to, request.clone())
+            })
+            .await
     }
 
     /// Renews a lease if this node leads the metadata group, without forwarding.

@@ -419,6 +419,6 @@ mod tests {
         let answer = Some(v1::Answer { outcome });
         session.deliver_reply(v1::ServeAnswer { question_id: question.id, answer });
         let error = pending.reply().now_or_never().unwrap().unwrap().unwrap_err();
-        assert_eq!(error.reason(), "TOO_LARGE");
+        assert_eq!(error.reason().as_str(), "TOO_LARGE");
     }
 }

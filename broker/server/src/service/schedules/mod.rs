@@ -12,7 +12,6 @@ use prost::Message;
 
 use super::authorizer::Authorizer;
 use super::authorizer::audit_queue::AuditEvent;
-use super::error::from_peer;
 use super::fault_hook::Faults;
 use super::partitions::PartitionService;
 use super::quotas::QuotaService;
@@ -29,7 +28,7 @@ use crate::cluster::topic_config::requires_schemas;
 use crate::cluster::{DryRun, Node, TopicView};
 use crate::env::Clock;
 use crate::error::BrokerError;
-use crate::schedules::{Declaration, ScheduleError, Schedules, check_request};
+use crate::schedules::{Declaration, Schedules, check_request};
 use crate::service::error::invalid;
 
 /// The largest JSON that a response has beside a record, which can take 3 of its 4 MiB.
@@ -47,15 +46,6 @@ impl ScheduleDetail {
     pub(crate) fn decoded_value(&self) -> Option<&str> {
         let json = self.event.as_ref()?.value.as_ref()?.json.as_deref();
         json.ok().filter(|json| json.len() <= DECODED_BYTES_MAX)
-    }
-}
-
-impl From<ScheduleError> for CallError {
-    fn from(error: ScheduleError) -> Self {
-        match error {
-            ScheduleError::Local(error) => error.into(),
-            ScheduleError::Remote(error) => from_peer(error),
-        }
     }
 }
 
@@ -121,7 +111,7 @@ impl ScheduleService {
         self.check_schemas(&topic, &records).await?;
         let created =
             self.schedules.create(&topic, principal.user(), request, fingerprint, deadline);
-        Ok(created.await.map_err(CallError::from)?)
+        Ok(created.await?)
     }
 
     /// Stores a recurring schedule. The publish quota is charged for the request, not for occurrences.
@@ -154,7 +144,7 @@ impl ScheduleService {
         let rule = request.recurrence.as_ref().map(describe_recurrence).unwrap_or_default();
         let change = format!("declared the schedule '{}': {rule}", request.id);
         let declared = self.schedules.declare(&topic, principal.user(), declaration, deadline);
-        let declared = declared.await.map_err(CallError::from)?;
+        let declared = declared.await?;
         if is_write && declared.changed {
             self.audit(principal, &topic.name, change);
         }

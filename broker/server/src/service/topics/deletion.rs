@@ -9,10 +9,11 @@ use super::TopicService;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster;
+use crate::cluster::forwarding::RetryMode;
 use crate::error::BrokerError;
 use crate::replica::Visibility;
 use crate::service::authorizer::topics::Grant;
-use crate::service::error::{CallError, from_leader};
+use crate::service::error::CallError;
 use crate::service::topic_config::TopicConfig;
 use crate::service::{reject_internal_topic, wire_offset, with_deferred_inputs};
 
@@ -99,7 +100,12 @@ impl TopicService {
         request: &v1::TopicServiceTrimRequest,
     ) -> Result<v1::TopicServiceTrimResponse, CallError> {
         self.authorize_trim(principal, &request.name).await?;
-        self.node.retry_at_leader(|| self.trim_at_leader(request)).await
+        let local = || self.trim_here(request);
+        self.node
+            .call_leader(RetryMode::AtMostOnce, None, local, |calls, to| {
+                calls.forward_trim(to, request.clone())
+            })
+            .await
     }
 
     /// Trims partitions that this node leads, and returns the new start of each.
@@ -123,17 +129,6 @@ impl TopicService {
     async fn authorize_trim(&self, principal: &Principal, name: &str) -> Result<(), BrokerError> {
         self.authorizer.authorize_on_topic(principal, &[Operation::DELETE], name).await?;
         reject_internal_topic(name)
-    }
-
-    async fn trim_at_leader(
-        &self,
-        request: &v1::TopicServiceTrimRequest,
-    ) -> Result<v1::TopicServiceTrimResponse, CallError> {
-        let address = match self.trim_here(request).await {
-            Ok(response) => return Ok(response),
-            Err(error) => self.node.forwarding_address(error)?,
-        };
-        self.calls.forward_trim(&address, request.clone()).await.map_err(from_leader)
     }
 
     /// Trims a partition that this node leads; a forwarded request ends here.

@@ -13,14 +13,12 @@ use super::fault_hook::Faults;
 use super::offsets::OffsetService;
 use super::shared::Shared;
 use crate::cluster::Node;
-use crate::cluster::peer::PeerCalls;
 use crate::groups::Groups;
 use crate::transactions::Transactions;
 
 /// Authorizes transactional requests, and passes them to their coordinators.
 pub(crate) struct TransactionService {
     node: Node,
-    calls: Arc<dyn PeerCalls>,
     groups: Groups,
     transactions: Transactions,
     faults: Faults,
@@ -37,7 +35,6 @@ impl TransactionService {
     ) -> Arc<Self> {
         Arc::new(Self {
             node: shared.node.clone(),
-            calls: Arc::clone(&shared.calls),
             groups: shared.groups.clone(),
             transactions: shared.transactions.clone(),
             faults: shared.faults.clone(),

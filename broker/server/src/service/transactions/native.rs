@@ -10,7 +10,7 @@ use highwater_wire::v1;
 use super::TransactionService;
 use crate::access::rights::Operation;
 use crate::access::{AuthMethod, Principal, Resource, Right};
-use crate::error::{BrokerError, TransactionErrorKind};
+use crate::error::{BrokerError, Reason, TransactionErrorKind};
 use crate::replica::{Outcome, ProducerEpoch};
 use crate::service::authorizer::audit_queue::AuditEvent;
 use crate::service::produce::append::TransactionPermit;
@@ -97,7 +97,9 @@ impl TransactionService {
             }
             Err(error) => Err(error.into()),
             // The next transaction can succeed after these, but not after a missing permission.
-            Ok(_) if ["MEMBER_FENCED", "PRODUCER_FENCED"].contains(&rejection.reason()) => {
+            Ok(_)
+                if [Reason::MemberFenced, Reason::ProducerFenced].contains(&rejection.reason()) =>
+            {
                 let why = format!("transaction '{name}' was aborted: {rejection}");
                 Err(TransactionErrorKind::Aborted.error(why).into())
             }

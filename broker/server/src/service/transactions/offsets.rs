@@ -6,13 +6,14 @@ use highwater_wire::{internal, v1};
 
 use super::TransactionService;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::forwarding::RetryMode;
 use crate::error::BrokerError;
 use crate::groups::{
     MemberName, MemberOffset, NewOffset, OwnedPartition, TransactionId, VerifiedTransaction,
 };
 use crate::replica::ProducerEpoch;
 use crate::service::FaultPoint;
-use crate::service::error::{CallError, from_peer};
+use crate::service::error::CallError;
 use crate::service::offsets::kafka::{CommitError, CommitOutcome};
 use crate::transactions::Enlist;
 
@@ -57,13 +58,10 @@ impl TransactionService {
             producer: Some(producer.into()),
             offsets: Some(offsets),
         };
-        let forwarded = request.clone();
-        let stored = self.offsets.at_coordinator(
-            async { Ok(self.commit_transaction_offsets_here(request).await?) },
-            |address| async move {
-                self.calls.forward_transaction_offsets(&address, forwarded).await.map_err(from_peer)
-            },
-        );
+        let local = || self.commit_transaction_offsets_here(request.clone());
+        let stored = self.node.call_leader(RetryMode::ReadOnce, None, local, |calls, to| {
+            calls.forward_transaction_offsets(to, request.clone())
+        });
         stored.await.map(drop)
     }
 

@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 use super::media_types::DEFAULT_TYPE;
-use crate::error::SchemaErrorKind;
+use crate::error::{Reason, SchemaErrorKind};
 use crate::web::http_error::HttpError;
 
 /// An error that only the REST API has.
@@ -60,17 +60,17 @@ fn code_of_kind(kind: SchemaErrorKind) -> u16 {
 
 fn code(error: &HttpError) -> u16 {
     let reason = error.reason.as_str();
-    if let Some(kind) = SchemaErrorKind::from_reason(reason) {
+    if let Some(kind) = SchemaErrorKind::from_reason(Reason::from_wire(reason)) {
         return code_of_kind(kind);
     }
     let mut rest_errors = RestError::ALL.into_iter().map(RestError::reason_and_code);
     if let Some((_, code)) = rest_errors.find(|(known, _)| *known == reason) {
         return code;
     }
-    match (reason, error.status().as_u16()) {
-        ("NOT_ALLOWED", _) => 40301,
-        ("TOO_LARGE", _) => code_of_kind(SchemaErrorKind::TooLarge),
-        ("UNKNOWN_PATH", status) => status,
+    match (Reason::from_wire(reason), error.status().as_u16()) {
+        (Reason::NotAllowed, _) => 40301,
+        (Reason::TooLarge, _) => code_of_kind(SchemaErrorKind::TooLarge),
+        (_, status) if reason == "UNKNOWN_PATH" => status,
         // This concerns the registry's own topic. Clients would take a 404 or 409 as a verdict on
         // their schema, and would not retry.
         (_, 404 | 409) => 503,
@@ -114,7 +114,7 @@ mod tests {
         ] {
             let (message, metadata) = Default::default();
             let error: HttpError =
-                CallError::Remote { reason: reason.to_owned(), message, metadata }.into();
+                CallError::Remote { reason: reason.parse().unwrap(), message, metadata }.into();
             assert_eq!(
                 (code(&error), render_error(&error).status().as_u16()),
                 expected,

@@ -137,7 +137,7 @@ impl Writer {
                 self.pending.remove(position);
             }
             (_, Err(BrokerError::Condition(error))) => {
-                cluster.count(error.reason());
+                cluster.count(error.reason().as_str());
                 match error {
                     ConditionError::WrongOffset { next_offset, .. } => {
                         self.next_offset = *next_offset

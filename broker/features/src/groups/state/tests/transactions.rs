@@ -460,7 +460,7 @@ fn pending_offsets_are_limited() {
         world.run(|state, context, output| state.add_pending(context, 1, offsets, output))
     };
     add(1).unwrap();
-    assert_eq!(add(PENDING_OFFSETS_MAX).unwrap_err().reason(), "OVERLOADED");
+    assert_eq!(add(PENDING_OFFSETS_MAX).unwrap_err().reason().as_str(), "OVERLOADED");
     assert_eq!(world.state.offsets.pending.len(), 1);
 }
 

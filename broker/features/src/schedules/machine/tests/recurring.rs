@@ -30,12 +30,12 @@ impl Fixture {
 
     /// Returns whether the schedule has changed.
     fn declare(&mut self, request: v1::DeclareScheduleRequest) -> Result<bool, &'static str> {
-        let mut request = Declaration::new(request, 0).map_err(|it| it.reason())?.request;
+        let mut request = Declaration::new(request, 0).map_err(|it| it.reason().as_str())?.request;
         self.last_request_id += 1;
         request.request_id = self.last_request_id;
         let (topic_id, request) = (request.topic.clone(), Some(request));
         let declare = Request::Declare(DeclareSchedule { request, topic_id, ..Default::default() });
-        self.iterate(|it| it.serve(declare)).map(|it| it.changed).map_err(|it| it.reason())
+        self.iterate(|it| it.serve(declare)).map(|it| it.changed).map_err(|it| it.reason().as_str())
     }
 
     /// Like [`Self::publish_at`], but returns the times of the occurrences. All are in seconds.

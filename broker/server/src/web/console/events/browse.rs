@@ -10,6 +10,7 @@ use maud::{Html, html};
 
 use super::rows::EventTable;
 use super::{columns, held_back, rows};
+use crate::error::Reason;
 use crate::service::{
     Action, Cursor, LetterCounts, Page, ReturnedLetters, ScanDirection, offset_range,
 };
@@ -100,7 +101,7 @@ pub(in crate::web) async fn show(
                 fields = columns::discover(&page);
                 list(web, caller, &query, returned, counts, &from, &page).await
             }
-            Err(error) if error.reason == "REMOTE_UNAVAILABLE" => {
+            Err(error) if error.reason == Reason::RemoteUnavailable => {
                 html! { p.notice.bad { "These events cannot be shown, because " (error.detail) } }
             }
             Err(error) => return Err(error),

@@ -13,6 +13,7 @@ use highwater_wire::v1;
 use maud::{Html, html};
 
 use super::list;
+use crate::error::Reason;
 use crate::service::{Action, GroupReport};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
@@ -100,7 +101,7 @@ async fn run_reset(
     };
     match web.service.offsets().reset_anywhere(&caller.principal, request).await {
         Ok(reset) => Ok(reset.offsets),
-        Err(error) if error.reason() == "OFFSET_OUT_OF_RANGE" => {
+        Err(error) if error.reason() == Reason::OffsetOutOfRange => {
             Err(HttpError::invalid("to", error.to_string()))
         }
         Err(error) => Err(error.into()),

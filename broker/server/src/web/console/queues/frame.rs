@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use highwater_wire::v1;
 use maud::{Html, html};
 
+use crate::error::Reason;
 use crate::service::Action;
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -45,7 +46,7 @@ pub(super) async fn submitted_queue(
     let queue = definition(web, caller, name).await?;
     if queue.id != id {
         let detail = "nothing was changed: the queue has been re-created since the form was shown";
-        return Err(HttpError::new(StatusCode::CONFLICT, "UNKNOWN_QUEUE", detail));
+        return Err(HttpError::new(StatusCode::CONFLICT, Reason::UnknownQueue, detail));
     }
     Ok(queue)
 }

@@ -13,6 +13,7 @@ use maud::{Html, html};
 
 use super::frame::{self, QUEUE_ID};
 use super::settings_losses::{self, DISCARD};
+use crate::error::Reason;
 use crate::service::QueueSettings;
 use crate::web::api::query;
 use crate::web::caller::{Caller, PathParams};
@@ -214,8 +215,12 @@ pub(super) async fn create(
     };
     let error = match created.await {
         Ok(response) => return Ok(response),
-        Err(error) if error.reason == "QUEUE_EXISTS" => error.with_field("field", "name".into()),
-        Err(error) if error.reason == "UNKNOWN_TOPIC" => error.with_field("field", "topic".into()),
+        Err(error) if error.reason == Reason::QueueExists => {
+            error.with_field("field", "name".into())
+        }
+        Err(error) if error.reason == Reason::UnknownTopic => {
+            error.with_field("field", "topic".into())
+        }
         Err(error) => error,
     };
     Ok(render_new(&web, &caller, &Form::submitted(&fields, Some(&error)), name))

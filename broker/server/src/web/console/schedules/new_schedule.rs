@@ -8,6 +8,7 @@ use axum::response::Response;
 use maud::html;
 
 use super::schedule::is_cancellable;
+use crate::error::Reason;
 use crate::service::PublishPermit;
 use crate::web::Web;
 use crate::web::api::query;
@@ -160,7 +161,7 @@ async fn check_unused(web: &Web, caller: &Caller, id: &str, topic: &str) -> Resu
         Ok(found) if is_cancellable(&found.schedule, found.recurring.is_some()) => Err(
             HttpError::invalid("id", "is in use; choose another, or cancel that schedule first"),
         ),
-        Err(error) if error.reason != "UNKNOWN_SCHEDULE" => Err(error),
+        Err(error) if error.reason != Reason::UnknownSchedule => Err(error),
         _ => Ok(()),
     }
 }

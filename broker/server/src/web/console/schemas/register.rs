@@ -13,7 +13,7 @@ use maud::{Html, html};
 
 use super::schema_text::FormattedText;
 use super::versions::fetch_version;
-use crate::error::SchemaErrorKind;
+use crate::error::{Reason, SchemaErrorKind};
 use crate::service::Action;
 use crate::web::Web;
 use crate::web::api::query;
@@ -199,7 +199,7 @@ fn definition(fields: &Parameters) -> Result<v1::SchemaDefinition, HttpError> {
 /// Attributes an error of the registry to the field that can fix it.
 fn locate(error: HttpError) -> HttpError {
     use SchemaErrorKind::{Incompatible, InvalidSchema, InvalidSubject, TooLarge};
-    let field = match SchemaErrorKind::from_reason(&error.reason) {
+    let field = match SchemaErrorKind::from_reason(Reason::from_wire(&error.reason)) {
         Some(Incompatible | InvalidSchema | TooLarge) => "schema",
         Some(InvalidSubject) => "subject",
         _ => return error,

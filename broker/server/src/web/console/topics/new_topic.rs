@@ -7,7 +7,7 @@ use axum::response::Response;
 use maud::html;
 
 use super::settings::{self, POLICIES, SHORT_NAMES};
-use crate::error::Argument;
+use crate::error::{Argument, Reason};
 use crate::service::NewTopic;
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -56,7 +56,7 @@ pub(in crate::web) async fn create(
     let name = fields.non_empty("name").unwrap_or_default();
     let error = match try_create(&web, &caller, name, &fields).await {
         Ok(()) => return Ok(redirect(&paths::topic(name, ""))),
-        Err(error) if error.reason == "TOPIC_EXISTS" => {
+        Err(error) if error.reason == Reason::TopicExists => {
             error.with_field("field", "name".to_owned())
         }
         Err(error) => error,

@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use highwater_filter::Filter;
 
+use crate::error::Reason;
 use crate::service::Cursor;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -50,5 +51,5 @@ pub(in crate::web) fn check_topic_id(confirmed: &str, current: &str) -> Result<(
         return Ok(());
     }
     let detail = "nothing was changed: the topic has been re-created since you were asked";
-    Err(HttpError::new(StatusCode::CONFLICT, "TOPIC_ID_MISMATCH", detail))
+    Err(HttpError::new(StatusCode::CONFLICT, Reason::TopicIdMismatch, detail))
 }

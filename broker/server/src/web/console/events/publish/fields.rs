@@ -6,6 +6,7 @@ use highwater_wire::v1;
 use maud::{Html, html};
 
 use crate::budget::Reservation;
+use crate::error::Reason;
 use crate::service::RecordPart;
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -97,7 +98,7 @@ impl<'a> EventFields<'a> {
 
 /// Attributes an error that names no argument to the field that caused it.
 pub(in crate::web) fn attribute(error: HttpError) -> HttpError {
-    if error.reason == "UNKNOWN_PARTITION" {
+    if error.reason == Reason::UnknownPartition {
         error.with_field("field", "partition".to_owned())
     } else if error.status() == StatusCode::PAYLOAD_TOO_LARGE {
         error.with_field("field", "value".to_owned())

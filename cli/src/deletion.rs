@@ -1,7 +1,6 @@
 //! Warns about configuration changes that delete records, for `apply` and `topic alter`.
 
 use highwater_client::Deletion;
-use highwater_client::inspection::DESTRUCTIVE_TOPIC_KEYS;
 use serde::Serialize;
 
 use crate::output::notice;
@@ -22,23 +21,9 @@ pub(crate) struct Loss {
 }
 
 impl Loss {
-    /// Returns the effect of changing these keys, or `None` if that cannot delete anything.
-    /// `deletion` is the broker's count, if it sent one.
-    pub(crate) fn for_change<'a>(
-        deletion: Option<&Deletion>,
-        keys: impl Iterator<Item = &'a String>,
-    ) -> Option<Self> {
-        match deletion {
-            Some(deletion) => Self::counted(deletion),
-            None => can_delete(keys).then(|| Self {
-                records_deleted: None,
-                summary: "may delete records (the broker is too old to count them)".to_owned(),
-                is_destructive: true,
-            }),
-        }
-    }
-
-    fn counted(deletion: &Deletion) -> Option<Self> {
+    /// Returns the effect of a change that the broker has previewed, or `None` if it deletes nothing.
+    pub(crate) fn for_change(deletion: Option<&Deletion>) -> Option<Self> {
+        let deletion = deletion?;
         let is_known = deletion.unknown_partitions == 0 && !deletion.compacts_sooner;
         Some(Self {
             records_deleted: is_known.then_some(deletion.records),
@@ -46,11 +31,6 @@ impl Loss {
             is_destructive: deletion.is_destructive(),
         })
     }
-}
-
-/// Whether changing any of these keys can delete records.
-pub(crate) fn can_delete<'a>(mut keys: impl Iterator<Item = &'a String>) -> bool {
-    keys.any(|key| DESTRUCTIVE_TOPIC_KEYS.contains(&key.as_str()))
 }
 
 /// Warns about a setting that looks like a number of days without its unit, or like 0 for "no limit".

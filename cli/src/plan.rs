@@ -235,7 +235,7 @@ impl Step {
             return None;
         }
         let mut how = how.join(", ");
-        let loss = Loss::for_change(deletion, set.keys().chain(&unset));
+        let loss = Loss::for_change(deletion);
         if let Some(loss) = &loss {
             how += &format!("; {}", loss.summary);
         }

@@ -33,7 +33,7 @@ pub(crate) use balance::{BalanceView, CancellationView, ModeView};
 pub(crate) use blocking::BlockingView;
 pub(crate) use group::{GroupListView, GroupView, LagView, OffsetChangeView, ResetView};
 pub(crate) use queue::{
-    AgedView, MessageView, QueueDescriptionView, QueueListView, QueuePartitionView, QueueView,
+    AgedView, HeldPartitionView, MessageView, QueueDescriptionView, QueueListView, QueueView,
     RedriveView, SeekView, browsed_message, dead_letter, preview_cell, stuck_message,
 };
 pub(crate) use schema::{

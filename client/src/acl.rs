@@ -378,8 +378,7 @@ impl Admin {
             let response = if chunk[0].groups.is_empty() {
                 self.call(RetryMode::Always, v1::CheckAclsRequest { checks }).await?
             } else {
-                let mut request = v1::CheckMemberAclsRequest::default();
-                request.checks = checks;
+                let mut request = v1::CheckMemberAclsRequest { checks, ..Default::default() };
                 request.groups.clone_from(&chunk[0].groups);
                 self.call(RetryMode::Always, request).await?
             };
@@ -399,8 +398,7 @@ impl Admin {
     pub async fn check_principals(&self, principals: &[String]) -> Result<Vec<String>, AdminError> {
         let mut warnings = Vec::new();
         for chunk in principals.chunks(CHECKS_MAX) {
-            let mut request = v1::CheckPrincipalsRequest::default();
-            request.principals = chunk.to_vec();
+            let request = v1::CheckPrincipalsRequest { principals: chunk.to_vec() };
             warnings.extend(self.call(RetryMode::Always, request).await?.warnings);
         }
         Ok(warnings)

@@ -82,8 +82,7 @@ impl Admin {
         &self,
         topics: &[String],
     ) -> Result<BackupVisibility, AdminError> {
-        let mut request = v1::CheckVisibilityRequest::default();
-        request.topics = topics.to_vec();
+        let request = v1::CheckVisibilityRequest { topics: topics.to_vec() };
         self.call(RetryMode::Always, request).await
     }
 

@@ -26,8 +26,7 @@ impl Admin {
     /// Turns automatic balancing and the replacement of dead nodes on or off. Moves in progress
     /// finish in either case. Fails with `NOT_READY` below feature level 8.
     pub async fn set_balance(&self, is_on: bool) -> Result<(), AdminError> {
-        let mut request = v1::SetBalanceRequest::default();
-        request.is_on = is_on;
+        let request = v1::SetBalanceRequest { is_on };
         self.call(RetryMode::Always, request).await.map(drop)
     }
 
@@ -48,10 +47,10 @@ impl Admin {
         node: u64,
         duration: Duration,
     ) -> Result<Option<i64>, AdminError> {
-        let mut request = v1::DrainNodeRequest::default();
-        request.node_id = node;
-        request.duration_ms =
-            u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
+        let request = v1::DrainNodeRequest {
+            node_id: node,
+            duration_ms: u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX),
+        };
         Ok(self.call(RetryMode::Always, request).await?.until_ms)
     }
 
@@ -62,8 +61,7 @@ impl Admin {
 
     /// Checks whether all nodes of a rack can be stopped now.
     pub async fn check_health_without_rack(&self, rack: &str) -> Result<HealthCheck, AdminError> {
-        let mut request = v1::CheckRackRequest::default();
-        request.rack = rack.to_owned();
+        let request = v1::CheckRackRequest { rack: rack.to_owned() };
         Ok(HealthCheck::from_wire(self.call_hedged(request).await?))
     }
 }

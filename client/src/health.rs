@@ -29,8 +29,7 @@ impl Admin {
         &self,
         includes_applications: bool,
     ) -> Result<HealthReport, AdminError> {
-        let mut request = v1::SurveyHealthRequest::default();
-        request.includes_applications = includes_applications;
+        let request = v1::SurveyHealthRequest { includes_applications };
         let (shared, started_at) = (&self.client.shared, self.client.shared.env.now());
         match self.call_hedged(request).await {
             Ok(report) if is_cut_off(&report) => {
@@ -79,8 +78,12 @@ pub fn check_of(report: &HealthReport) -> crate::HealthCheck {
 /// Returns a finding about the whole cluster.
 #[doc(hidden)]
 pub fn cluster_finding(kind: &str, severity: Severity, cause: String) -> HealthFinding {
-    let mut finding = HealthFinding::default();
-    (finding.kind, finding.resource, finding.cause) = (kind.into(), "cluster".into(), cause);
+    let mut finding = HealthFinding {
+        kind: kind.into(),
+        resource: "cluster".into(),
+        cause,
+        ..Default::default()
+    };
     finding.set_severity(severity);
     finding
 }

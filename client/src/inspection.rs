@@ -8,9 +8,7 @@ use std::collections::BTreeMap;
 #[doc(hidden)]
 pub use highwater_wire::consent::Consent;
 #[doc(hidden)]
-pub use highwater_wire::deletion::{
-    DEAD_LETTER_KEYS, DESTRUCTIVE_QUEUE_KEYS, DESTRUCTIVE_TOPIC_KEYS,
-};
+pub use highwater_wire::deletion::{DEAD_LETTER_KEYS, DESTRUCTIVE_QUEUE_KEYS, RESTORE_MARKER_BASE};
 use highwater_wire::v1;
 use highwater_wire::v1::loss_service_preview_request::Change as ConsumerChange;
 use highwater_wire::v1::preview_loss_request::Change as WireChange;
@@ -139,8 +137,7 @@ impl Admin {
         &self,
         change: ConsumerChange,
     ) -> Result<LossPreview, AdminError> {
-        let mut request = v1::LossServicePreviewRequest::default();
-        request.change = Some(change);
+        let request = v1::LossServicePreviewRequest { change: Some(change) };
         self.call(RetryMode::Always, request).await.map(LossPreview::from)
     }
 }

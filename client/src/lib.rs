@@ -162,7 +162,7 @@ pub use highwater_wire::plaintext;
 #[doc(hidden)]
 pub use highwater_wire::{
     bounded, duration, escape, event_json, feature_level, pem, position, quantity, shell,
-    timestamp, topic_patterns, typed, views,
+    timestamp, topic_patterns, typed, v1, views,
 };
 pub use lost_events::LostEvents;
 pub use operate::{FeatureLevelChange, HealthCheck, HealthProblem};
@@ -191,3 +191,5 @@ pub use types::{
     PlannedMove, QuarantinedReplica, RebalancePlan, Start, TopicDescription, TopicListing,
     TopicOption, TopicPlan, TopicRouting,
 };
+#[doc(hidden)]
+pub use unary::RetryMode;

@@ -107,9 +107,11 @@ impl Admin {
 }
 
 fn verify_request(name: &str, patterns: &[String]) -> v1::VerifyMirrorRequest {
-    let mut request = v1::VerifyMirrorRequest::default();
-    (request.name, request.patterns) = (name.to_owned(), patterns.to_vec());
-    request
+    v1::VerifyMirrorRequest {
+        name: name.to_owned(),
+        patterns: patterns.to_vec(),
+        ..Default::default()
+    }
 }
 
 fn described(response: v1::MirrorResponse) -> Mirror {

@@ -43,12 +43,6 @@ pub struct SetAsidePage {
 
 #[doc(hidden)]
 impl Admin {
-    /// Lists the partitions that may need a recovery. `topic` is empty for all topics.
-    pub async fn recovery_candidates(&self, topic: &str) -> Result<Candidates, AdminError> {
-        self.call(RetryMode::Always, v1::ListRecoveryCandidatesRequest { topic: topic.into() })
-            .await
-    }
-
     /// Lists a group's surviving copies, and what a recovery from each would do.
     pub async fn copies(
         &self,
@@ -69,9 +63,8 @@ impl Admin {
             Lost::Partition(topic, partition) => (topic.to_owned(), partition),
             Lost::Metadata => (String::new(), 0),
         };
-        let mut request = v1::RecoveryServiceRecoverRequest::default();
-        request.target = Some(v1::RecoverRequest { topic, partition, from_node_id });
-        request.set_uploads(choice);
+        let target = Some(v1::RecoverRequest { topic, partition, from_node_id });
+        let request = v1::RecoveryServiceRecoverRequest { target, uploads: choice.into() };
         let retry_mode =
             if from_node_id == 0 { RetryMode::Always } else { RetryMode::IfNotApplied };
         self.call_on_copies(retry_mode, request).await
@@ -106,8 +99,7 @@ impl Admin {
         node: u64,
         directories: Vec<String>,
     ) -> Result<u32, AdminError> {
-        let mut request = v1::DeleteSetAsideRequest::default();
-        (request.node_id, request.directories) = (node, directories);
+        let request = v1::DeleteSetAsideRequest { node_id: node, directories };
         Ok(self.call_on_copies(RetryMode::IfNotApplied, request).await?.deleted)
     }
 
@@ -117,9 +109,11 @@ impl Admin {
         copy: &SetAsideCopy,
         offset: i64,
     ) -> Result<SetAsidePage, AdminError> {
-        let mut request = v1::ReadSetAsideRequest::default();
-        (request.node_id, request.directory) = (copy.node_id, copy.directory.clone());
-        request.offset = offset;
+        let request = v1::ReadSetAsideRequest {
+            node_id: copy.node_id,
+            directory: copy.directory.clone(),
+            offset,
+        };
         let page = self.call_on_copies(RetryMode::Always, request).await?;
         let batches: Result<_, String> = page.batches.into_iter().map(StoredBatch::parse).collect();
         let malformed =

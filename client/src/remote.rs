@@ -189,8 +189,7 @@ impl Admin {
         if topics.is_empty() {
             return Ok(Vec::new());
         }
-        let mut request = v1::ListScrubsRequest::default();
-        (request.topics, request.scrubs_first) = (topics.to_vec(), true);
+        let request = v1::ListScrubsRequest { topics: topics.to_vec(), scrubs_first: true };
         let timeout = self.client.shared.config.request_timeout.max(CHECK_TIMEOUT_MIN);
         let listed = self.call_with(CallOptions::waiting(timeout), request).await?;
         Ok(listed.into_inner().partitions.into_iter().map(scrub).collect())

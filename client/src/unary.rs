@@ -3,13 +3,12 @@
 //! A request's type selects its method. The messages' types are then erased, so that the retry loop
 //! and tonic's call machinery are compiled once.
 
-mod methods;
-
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_transport::any_message::{AnyMessage, RawCodec};
+pub(crate) use highwater_wire::Unary;
 use highwater_wire::deletion::WARNING_KEY;
 use highwater_wire::isolation::Isolation;
 use prost::Message;
@@ -24,15 +23,9 @@ use crate::connections::{BrokerWait, GuardedChannel, MESSAGE_BYTES_MAX, MayWaitF
 use crate::error::{AdminError, Refusal};
 use crate::metadata::{NodeOrder, with_timeout};
 
-/// The request of a unary method.
-pub(crate) trait Unary: Message + Clone + 'static {
-    const PATH: &'static str;
-    type Response: Message + Default;
-}
-
 /// Whether a call may be retried when its outcome is unknown.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum RetryMode {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RetryMode {
     /// The call is read-only or idempotent.
     #[default]
     Always,
@@ -71,8 +64,9 @@ impl CallOptions<'_> {
 }
 
 impl Admin {
-    /// Makes a call within the client's request timeout.
-    pub(crate) async fn call<R: Unary>(
+    /// Calls the gRPC method of this request, within the client's request timeout.
+    #[doc(hidden)]
+    pub async fn call<R: Unary>(
         &self,
         retry_mode: RetryMode,
         request: R,

@@ -74,8 +74,11 @@ pub struct Finding {
 impl Kind {
     /// Returns a finding about the whole cluster.
     pub fn of_cluster(self, cause: impl Into<String>) -> Finding {
-        let mut message = v1::HealthFinding::default();
-        (message.kind, message.cause) = (self.name().to_owned(), cause.into());
+        let mut message = v1::HealthFinding {
+            kind: self.name().to_owned(),
+            cause: cause.into(),
+            ..Default::default()
+        };
         message.set_severity(self.severity());
         Finding { kind: self, message, topics: Vec::new() }.named("cluster", "")
     }
@@ -125,8 +128,7 @@ impl Finding {
 
     /// Adds a way to resolve the finding, after the less drastic ones. One without steps is ignored.
     pub fn remedy<'a>(mut self, steps: impl IntoIterator<Item = Step<'a>>) -> Self {
-        let mut remedy = v1::Remedy::default();
-        remedy.steps = steps.into_iter().map(Into::into).collect();
+        let remedy = v1::Remedy { steps: steps.into_iter().map(Into::into).collect() };
         self.message.remedies.extend(Some(remedy).filter(|it| !it.steps.is_empty()));
         self
     }

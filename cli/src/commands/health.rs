@@ -357,8 +357,7 @@ mod tests {
     async fn failed_look_for_risks_is_not_reported_as_plainly_healthy() {
         let (risks, is_complete) =
             look_for_risks(async || Err(Failure::error("")), true, RISKS_TIMEOUT_MAX).await;
-        let mut report = HealthReport::default();
-        report.is_healthy = true;
+        let report = HealthReport { is_healthy: true, ..Default::default() };
         let health = HealthView::new(&report, true);
         let headline = headline(&health, risks.as_ref(), !is_complete);
         assert_eq!(headline, "healthy, but not everything could be checked");

@@ -197,10 +197,13 @@ async fn describe(session: &Session, name: &str) -> Result<(), Failure> {
     let mut view = QueueDescriptionView::from(
         session.with_timeout(&context, admin.describe_queue(name)).await?,
     );
-    let blocked: Vec<_> =
-        view.partitions.iter_mut().filter(|it| tables::is_blocked_by_transaction(it)).collect();
+    let blocked: Vec<_> = view
+        .partitions
+        .iter_mut()
+        .filter(|it| tables::is_blocked_by_transaction(&it.view))
+        .collect();
     if !blocked.is_empty() {
-        let ranges: Vec<_> = blocked.iter().map(|it| (it.partition, 0..0)).collect();
+        let ranges: Vec<_> = blocked.iter().map(|it| (it.view.partition, 0..0)).collect();
         let backlogs = admin.backlogs_with_names(&view.queue.topic, &ranges);
         // The caller may see the queue without seeing its topic.
         let backlogs = session.with_timeout(&context, backlogs).await.unwrap_or_default();
@@ -209,7 +212,7 @@ async fn describe(session: &Session, name: &str) -> Result<(), Failure> {
         }
     }
     output::show(session.format(), &view, tables::description)?;
-    if view.partitions.iter().any(|partition| partition.counts.ready > Some(0)) {
+    if view.partitions.iter().any(|partition| partition.view.counts.ready > Some(0)) {
         let context = format!("checking whether '{name}' has stalled");
         match session.with_timeout(&context, admin.attention()).await {
             Ok(attention) => {

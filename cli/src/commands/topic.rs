@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::{Session, losses};
 use crate::args::Topic;
-use crate::deletion::{Loss, can_delete, warn_if_unit_is_missing};
+use crate::deletion::{Loss, warn_if_unit_is_missing};
 use crate::failure::{Exit, Failure};
 use crate::output::{
     self, human_bytes, human_setting, list, notice, or_dash, or_unknown, table, wrap_words,
@@ -145,8 +145,7 @@ async fn preview_change(
     let planned = admin.preview_topic_update(name, set.to_vec(), unset.to_vec(), partitions);
     let planned = session.with_timeout(&format!("changing '{name}'"), planned).await?;
     losses::warn_before_update(admin, name, set, unset, partitions).await;
-    let keys = set.iter().map(|(key, _)| key).chain(unset);
-    let loss = Loss::for_change(planned.deletion.as_ref(), keys);
+    let loss = Loss::for_change(planned.deletion.as_ref());
     let loss = loss.map_or_else(String::new, |loss| format!(", and {}", loss.summary));
     session.preview(&format!("changes topic '{name}'{loss}"))
 }
@@ -159,14 +158,13 @@ async fn confirm_change(
     set: &[(String, String)],
     unset: &[String],
 ) -> Result<(), Failure> {
-    let keys = || set.iter().map(|(key, _)| key).chain(unset);
-    if !can_delete(keys()) {
+    if set.is_empty() && unset.is_empty() {
         return Ok(());
     }
     set.iter().for_each(|(key, value)| warn_if_unit_is_missing(name, key, value));
     let planned = admin.preview_topic_update(name, set.to_vec(), unset.to_vec(), 0);
     let deletion = session.with_timeout(&format!("changing '{name}'"), planned).await?.deletion;
-    match Loss::for_change(deletion.as_ref(), keys()).filter(|loss| loss.is_destructive) {
+    match Loss::for_change(deletion.as_ref()).filter(|loss| loss.is_destructive) {
         Some(loss) => {
             losses::warn_before_update(admin, name, set, unset, 0).await;
             let (topic, set, unset) =

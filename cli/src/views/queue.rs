@@ -8,7 +8,8 @@ use highwater_client::queue::{
     ValuePreview,
 };
 use highwater_client::views::queue::{
-    BrowsedMessageView, CountsView, DeadLetterView, PreviewView, QueueWorkerView, StuckMessageView,
+    BrowsedMessageView, CountsView, DeadLetterView, PreviewView, QueuePartitionView,
+    QueueWorkerView, StuckMessageView,
 };
 use highwater_client::views::record::Text;
 use serde::Serialize;
@@ -55,7 +56,7 @@ impl From<QueueListing> for QueueListView {
 pub(crate) struct QueueDescriptionView {
     #[serde(flatten)]
     pub(crate) queue: QueueView,
-    pub(crate) partitions: Vec<QueuePartitionView>,
+    pub(crate) partitions: Vec<HeldPartitionView>,
     pub(crate) workers: Vec<QueueWorkerView>,
 }
 
@@ -73,36 +74,17 @@ impl From<QueueDescription> for QueueDescriptionView {
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct QueuePartitionView {
-    pub(crate) partition: u32,
-    pub(crate) state: &'static str,
+pub(crate) struct HeldPartitionView {
     #[serde(flatten)]
-    pub(crate) counts: CountsView,
-    pub(crate) leader: Option<u64>,
-    pub(crate) ack_floor: Option<i64>,
-    pub(crate) high_watermark: Option<i64>,
-    pub(crate) blocking_offset: Option<i64>,
-    /// The open transaction at that offset.
+    pub(crate) view: QueuePartitionView,
+    /// The open transaction at `blocking_offset`.
     pub(crate) held_by: Option<BlockingView>,
-    pub(crate) delayed_until_ms: Option<i64>,
-    pub(crate) oldest_timestamp_ms: Option<i64>,
 }
 
-impl From<QueuePartition> for QueuePartitionView {
+impl From<QueuePartition> for HeldPartitionView {
     fn from(partition: QueuePartition) -> Self {
-        let if_known = |offset| partition.counts.map(|_| offset);
-        Self {
-            partition: partition.partition,
-            state: partition.state.as_str(),
-            counts: CountsView::new(partition.counts, partition.waiting_dead_letters),
-            leader: partition.leader,
-            ack_floor: if_known(partition.ack_floor),
-            high_watermark: if_known(partition.high_watermark),
-            blocking_offset: partition.blocking_offset,
-            held_by: None,
-            delayed_until_ms: partition.delayed_until_ms,
-            oldest_timestamp_ms: partition.oldest_timestamp_ms,
-        }
+        let counts = CountsView::new(partition.counts, partition.waiting_dead_letters);
+        Self { view: QueuePartitionView::new(&partition.details, counts), held_by: None }
     }
 }
 

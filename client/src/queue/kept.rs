@@ -46,8 +46,8 @@ impl KeptFilter {
     }
 
     fn into_wire(self) -> v1::KeptFilter {
-        let mut wire = v1::KeptFilter::default();
-        (wire.filter, wire.discards) = (self.filter, self.discards);
+        let mut wire =
+            v1::KeptFilter { filter: self.filter, discards: self.discards, ..Default::default() };
         for (partition, range) in self.offsets {
             let offsets = wire.offsets.entry(partition).or_default();
             (offsets.start, offsets.end) = (range.start, range.end);
@@ -65,9 +65,10 @@ impl Admin {
         unset: impl IntoIterator<Item = String>,
         waiting: WaitingMessages,
     ) -> Result<Queue, AdminError> {
-        let mut request = v1::QueueFilterServiceUpdateRequest::default();
-        request.update = Some(update_request(name, set, unset));
-        request.discard_waiting = waiting == WaitingMessages::Discard;
+        let request = v1::QueueFilterServiceUpdateRequest {
+            update: Some(update_request(name, set, unset)),
+            discard_waiting: waiting == WaitingMessages::Discard,
+        };
         // A repeated request finds the filter unchanged, and keeps nothing more.
         definition(self.call(RetryMode::Always, request).await?.queue)
     }

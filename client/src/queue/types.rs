@@ -146,7 +146,7 @@ state_enum! {
 }
 
 /// A queue with the state of its partitions and workers.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct QueueDescription {
     /// The definition.
@@ -166,7 +166,7 @@ impl QueueDescription {
 }
 
 /// A queue's state in one partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct QueuePartition {
     /// The partition.
@@ -177,20 +177,8 @@ pub struct QueuePartition {
     pub counts: Option<QueueCounts>,
     /// The number of dead letters that are waiting, if it is known.
     pub waiting_dead_letters: Option<u64>,
-    /// The leader's node ID.
-    pub leader: Option<u64>,
-    /// The offset at which the queue started.
-    pub start_offset: i64,
-    /// Every message below this offset is finished, unless an operator has reopened it.
-    pub ack_floor: i64,
-    /// The first offset that cannot be delivered yet.
-    pub high_watermark: i64,
-    /// The oldest unfinished message, if it holds back others.
-    pub blocking_offset: Option<i64>,
-    /// When the earliest backoff ends, in milliseconds since the Unix epoch.
-    pub delayed_until_ms: Option<i64>,
-    /// The timestamp of the oldest unfinished message, in milliseconds since the Unix epoch.
-    pub oldest_timestamp_ms: Option<i64>,
+    /// The rest of the broker's description, such as offsets and times.
+    pub details: v1::QueuePartition,
 }
 
 impl QueuePartition {
@@ -202,13 +190,7 @@ impl QueuePartition {
             state,
             counts: (state != QueueState::LeaderMissing).then_some(counts),
             waiting_dead_letters: outcomes.and_then(|it| it.waiting_letters),
-            leader: Some(wire.leader_node_id).filter(|id| *id != 0),
-            start_offset: wire.start_offset,
-            ack_floor: wire.ack_floor,
-            high_watermark: wire.high_watermark,
-            blocking_offset: wire.blocking_offset,
-            delayed_until_ms: wire.delayed_until_ms,
-            oldest_timestamp_ms: wire.oldest_timestamp_ms,
+            details: wire,
         }
     }
 }

@@ -31,79 +31,6 @@ const PROTO_CRATE: &str = "src/generated";
 /// The package whose messages and enums may all gain fields and values.
 const NON_EXHAUSTIVE_PACKAGE: &str = ".highwater.pubsub.v1";
 
-/// The messages of `highwater.v1` that may gain fields. Those released up to version 0.4.0 cannot.
-const NON_EXHAUSTIVE: [&str; 69] = [
-    "CancelMovesRequest",
-    "CancelMovesResponse",
-    "CheckMemberAclsRequest",
-    "CheckPrincipalsRequest",
-    "CheckPrincipalsResponse",
-    "CheckRackRequest",
-    "CheckVisibilityRequest",
-    "CheckVisibilityResponse",
-    "DeleteSetAsideRequest",
-    "DeleteSetAsideResponse",
-    "DrainNodeRequest",
-    "DrainNodeResponse",
-    "DryRunChange",
-    "DryRunRequest",
-    "DryRunResponse",
-    "FindingSeverity",
-    "GetBalanceRequest",
-    "GetBalanceResponse",
-    "GetCallerGroupsRequest",
-    "GetCallerGroupsResponse",
-    "HealthFinding",
-    "HealthReport",
-    "KeptFilter",
-    "KeptOffsets",
-    "ListKeptFiltersRequest",
-    "ListKeptFiltersResponse",
-    "ListNodeStatesRequest",
-    "ListNodeStatesResponse",
-    "ListScrubsRequest",
-    "ListScrubsResponse",
-    "ListSetAsideRequest",
-    "ListSetAsideResponse",
-    "LossServicePreviewRequest",
-    "LostOffsets",
-    "MirrorFinding",
-    "MirrorVerification",
-    "MoveProgress",
-    "MoveReason",
-    "MoveTotal",
-    "NodeCondition",
-    "PartitionScrub",
-    "PlanRemoteTakeOverRequest",
-    "PlanRemoteTakeOverResponse",
-    "QueueFilterServiceUpdateRequest",
-    "ReadSetAsideRequest",
-    "ReadSetAsideResponse",
-    "RecoveryPlan",
-    "RecoveryServiceRecoverRequest",
-    "RecoveryServiceRecoverResponse",
-    "Remedy",
-    "RemedyAction",
-    "RemedyStep",
-    "RemoteDamage",
-    "RemoteScrubServiceCheckRequest",
-    "RemoteScrubServiceCheckResponse",
-    "SetAsideCopy",
-    "SetBalanceRequest",
-    "SetBalanceResponse",
-    "SetKeptFiltersRequest",
-    "SetKeptFiltersResponse",
-    "SideEffect",
-    "SurveyHealthRequest",
-    "TakeOverRemoteRequest",
-    "TakeOverRemoteResponse",
-    "UnknownUploads",
-    "UnusedRemoteObjects",
-    "UploadedCopy",
-    "UploadsChoice",
-    "VerifyMirrorRequest",
-];
-
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
 fn main() -> ExitCode {
@@ -173,15 +100,10 @@ fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
     let mut config = prost_build::Config::new();
     config.bytes(["."]).btree_map(["."]).out_dir(&out).service_generator(Box::new(stubs.clone()));
     config.type_attribute(NON_EXHAUSTIVE_PACKAGE, "#[non_exhaustive]");
-    // Released with these traits, which prost omits from a message that has repeated messages.
-    config.type_attribute(".highwater.v1.RecoveryPlan", "#[derive(Eq, Hash)]");
     // Few batches have these, and all of them are moved on the replication path.
     config.boxed(".highwater.internal.v1.PeerBatch.status");
     config.boxed(".highwater.internal.v1.PeerBatch.run");
     config.boxed(".highwater.internal.v1.PeerBatch.piece");
-    for name in NON_EXHAUSTIVE {
-        config.type_attribute(format!(".highwater.v1.{name}"), "#[non_exhaustive]");
-    }
     config.compile_fds(descriptors)?;
     for directory in PACKAGES {
         let package = directory.replace('/', ".");

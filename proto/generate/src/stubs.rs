@@ -4,9 +4,11 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use prost_build::{Service, ServiceGenerator};
+use prost_build::{Method, Service, ServiceGenerator};
 
 use crate::INTERNAL_PACKAGE;
+
+const PUBLIC_PACKAGE: &str = "highwater.v1";
 
 /// The services whose generated clients `highwater-client` calls. These go into `highwater-wire`.
 const USED_BY_THE_CLIENT: [&str; 6] = [
@@ -49,6 +51,9 @@ impl ServiceGenerator for Stubs {
             }
             return;
         }
+        if service.package == PUBLIC_PACKAGE {
+            write_methods(&service, wire_crate);
+        }
         if USED_BY_THE_CLIENT.contains(&name) {
             write_client(&service, wire_crate);
         } else {
@@ -57,6 +62,17 @@ impl ServiceGenerator for Stubs {
         if FAKED_BY_TESTS.contains(&name) {
             write_server(&service, proto_crate);
         }
+    }
+}
+
+/// Implements `Unary` for the request of each unary method.
+fn write_methods(service: &Service, code: &mut String) {
+    let is_unary = |method: &&Method| !method.client_streaming && !method.server_streaming;
+    for Method { proto_name, input_type, output_type, .. } in service.methods.iter().filter(is_unary) {
+        let path = format!("/{}.{}/{proto_name}", service.package, service.proto_name);
+        code.push_str(&format!(
+            "impl crate::Unary for {input_type} {{ const PATH: &'static str = {path:?}; type Response = {output_type}; }}"
+        ));
     }
 }
 

@@ -2,26 +2,16 @@
 
 use std::fmt;
 
-/// The response metadata key that carries a [`Deletion`]. Older brokers do not send it.
+/// The response metadata key that carries a [`Deletion`].
 pub const DELETION_KEY: &str = "highwater-deletion";
 
 /// The response metadata key that describes what a change has destroyed. It may be repeated.
 pub const WARNING_KEY: &str = "highwater-warning";
 
-/// The keys of a topic's configuration through which a change can delete records.
+/// An unfinished restore marks its topics with a `min.compaction.lag.ms` of this base (285 million
+/// years) plus a 32-bit fingerprint.
 #[doc(hidden)]
-pub const DESTRUCTIVE_TOPIC_KEYS: &[&str] = &[
-    "cleanup.paused",
-    "cleanup.policy",
-    "delete.retention.ms",
-    "min.compaction.lag.ms",
-    "remote.log.delete.on.disable",
-    "remote.storage.enable",
-    "retention.bytes",
-    "retention.ms",
-    "segment.bytes",
-    "segment.ms",
-];
+pub const RESTORE_MARKER_BASE: u64 = 9_000_000_000_000_000_000;
 
 /// The settings of a queue through which a change can delete or pass over events.
 #[doc(hidden)]

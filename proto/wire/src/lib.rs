@@ -97,3 +97,11 @@ pub use generated::v1;
 
 /// The encoded `FileDescriptorSet` of the client-facing packages, for gRPC reflection.
 pub const PUBLIC_DESCRIPTORS: &[u8] = include_bytes!("generated/public_descriptors.bin");
+
+/// The request of a unary method of `highwater.v1`. Each method has a request type of its own.
+pub trait Unary: prost::Message + Clone + Default + 'static {
+    /// The method's gRPC path.
+    const PATH: &'static str;
+    /// The method's response.
+    type Response: prost::Message + Default + 'static;
+}

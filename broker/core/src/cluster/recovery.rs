@@ -101,8 +101,11 @@ impl Recovery<'_> {
         choice: UploadsChoice,
     ) -> Result<v1::RecoveryServiceRecoverResponse, BrokerError> {
         let wait_for = |nodes: Vec<NodeId>, why: String| {
-            let mut response = v1::RecoveryServiceRecoverResponse::default();
-            (response.busy_node_ids, response.rejection) = (nodes, why.clone());
+            let response = v1::RecoveryServiceRecoverResponse {
+                busy_node_ids: nodes,
+                rejection: why.clone(),
+                ..Default::default()
+            };
             if from == 0 { Ok(response) } else { Err(BrokerError::NotReady { why }) }
         };
         let group = self.resolve_lost_group(topic, partition)?.group;

@@ -1,6 +1,6 @@
 //! Topic configuration: every key with its default, bounds and description.
 //!
-//! Topic creation, updates, `options` and the replicas all read this one table. The key names
+//! Validation, the replicas, mirrors, the console and the manual all read this one table. The key names
 //! deliberately match Kafka's.
 
 mod describe;
@@ -12,6 +12,7 @@ mod timestamps;
 use std::collections::BTreeMap;
 
 use highwater_wire::batch::{Compression, LARGE_RECORD_BYTES_MAX};
+use highwater_wire::deletion::RESTORE_MARKER_BASE;
 use highwater_wire::quantity::Quantity;
 use highwater_wire::typed::{excerpt, suggestion};
 use highwater_wire::v1::TopicOption;
@@ -30,6 +31,14 @@ use crate::error::{Argument, BrokerError};
 pub struct TopicKey {
     /// The key's name.
     pub name: &'static str,
+    /// Its heading in the console's form.
+    pub section: &'static str,
+    /// Its label in that form.
+    pub label: &'static str,
+    /// The broker setting from which Kafka takes its default.
+    broker_name: Option<&'static str>,
+    /// Whether it decides which records are deleted, so that a mirror must copy even its default.
+    pub decides_retention: bool,
     /// The default value, as text.
     pub default_value: &'static str,
     /// Human-readable description of the accepted values.
@@ -72,80 +81,36 @@ const INT_MAX: i64 = i32::MAX as i64;
 /// The value with which Kafka writes "no limit" where -1 is not allowed.
 const LONG_MAX: &str = "9223372036854775807";
 
-/// Every key, sorted by name.
+/// Every key, in the order of the console's form.
 pub const TOPIC_KEYS: &[TopicKey] = &[
     TopicKey {
         name: CLEANUP_POLICY,
+        section: "Retention",
+        label: "Old events",
+        broker_name: Some("log.cleanup.policy"),
+        decides_retention: true,
         default_value: "delete",
         bounds: "delete, compact or compact,delete (empty to keep every event)",
         description: "What happens to old events: delete drops whole segments by age and size, compact keeps the last event of each key.",
         kind: Kind::Policies,
     },
     TopicKey {
-        name: COMPRESSION_TYPE,
-        default_value: "producer",
-        bounds: "producer, none, gzip, snappy, lz4, zstd",
-        description: "Codec that batches are stored with; producer keeps the publisher's.",
-        kind: Kind::Word(&["producer", "none", "gzip", "snappy", "lz4", "zstd"]),
-    },
-    TopicKey {
-        name: "delete.retention.ms",
-        default_value: "86400000",
-        bounds: "0.. (milliseconds)",
-        description: "How long tombstones are kept in compacted topics.",
-        kind: Kind::Number { min: 0, max: i64::MAX },
-    },
-    TopicKey {
-        name: MAX_COMPACTION_LAG,
-        default_value: LONG_MAX,
-        bounds: "1.. (milliseconds)",
-        description: "Age at which events of a compacted topic are compacted, however few they are.",
-        kind: Kind::Number { min: 1, max: i64::MAX },
-    },
-    TopicKey {
-        name: "max.message.bytes",
-        default_value: "1048576",
-        bounds: "0..20971520 (bytes)",
-        description: "Largest event (key, value and headers) before compression; for Kafka clients, the largest batch after compression.",
-        kind: Kind::Number { min: 0, max: LARGE_RECORD_BYTES_MAX as i64 },
-    },
-    TopicKey {
-        name: timestamps::AFTER_MAX,
-        default_value: LONG_MAX,
-        bounds: "0.. (milliseconds)",
-        description: "How far an event's timestamp may lie ahead of the broker's clock.",
-        kind: Kind::Number { min: 0, max: i64::MAX },
-    },
-    TopicKey {
-        name: timestamps::BEFORE_MAX,
-        default_value: LONG_MAX,
-        bounds: "0.. (milliseconds)",
-        description: "How far an event's timestamp may lie behind the broker's clock.",
-        kind: Kind::Number { min: 0, max: i64::MAX },
-    },
-    TopicKey {
-        name: timestamps::TYPE,
-        default_value: "CreateTime",
-        bounds: "CreateTime or LogAppendTime",
-        description: "Source of an event's timestamp: CreateTime uses the publisher's clock, LogAppendTime the broker's.",
-        kind: Kind::Word(&["CreateTime", timestamps::LOG_APPEND_TIME]),
-    },
-    TopicKey {
-        name: DIRTY_RATIO,
-        default_value: "0.5",
-        bounds: "0..1",
-        description: "Share of a partition's bytes that must be uncompacted before it is compacted again.",
-        kind: Kind::Ratio,
-    },
-    TopicKey {
-        name: MIN_COMPACTION_LAG,
-        default_value: "0",
-        bounds: "0.. (milliseconds)",
-        description: "Minimum age at which events of a compacted topic may be compacted away.",
-        kind: Kind::Number { min: 0, max: i64::MAX },
+        name: "retention.ms",
+        section: "Retention",
+        label: "Keep events for",
+        broker_name: None,
+        decides_retention: true,
+        default_value: "604800000",
+        bounds: "-1 (no limit) or 0.. (milliseconds)",
+        description: "Age at which a partition's segments are deleted.",
+        kind: Kind::Number { min: -1, max: i64::MAX },
     },
     TopicKey {
         name: "retention.bytes",
+        section: "Retention",
+        label: "Size of each partition",
+        broker_name: Some("log.retention.bytes"),
+        decides_retention: true,
         default_value: "-1",
         bounds: "-1 (no limit) or 0.. (bytes for each partition)",
         description: "Size above which a partition's oldest segments are deleted.",
@@ -153,21 +118,121 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
         kind: Kind::Number { min: i64::MIN, max: i64::MAX },
     },
     TopicKey {
-        name: "retention.ms",
-        default_value: "604800000",
-        bounds: "-1 (no limit) or 0.. (milliseconds)",
-        description: "Age at which a partition's segments are deleted.",
-        kind: Kind::Number { min: -1, max: i64::MAX },
+        name: "max.message.bytes",
+        section: "Events",
+        label: "Largest event",
+        broker_name: Some("message.max.bytes"),
+        decides_retention: false,
+        default_value: "1048576",
+        bounds: "0..20971520 (bytes)",
+        description: "Largest event (key, value and headers) before compression; for Kafka clients, the largest batch after compression.",
+        kind: Kind::Number { min: 0, max: LARGE_RECORD_BYTES_MAX as i64 },
+    },
+    TopicKey {
+        name: COMPRESSION_TYPE,
+        section: "Events",
+        label: "Compression",
+        broker_name: Some("compression.type"),
+        decides_retention: false,
+        default_value: "producer",
+        bounds: "producer, none, gzip, snappy, lz4, zstd",
+        description: "Codec that batches are stored with; producer keeps the publisher's.",
+        kind: Kind::Word(&["producer", "none", "gzip", "snappy", "lz4", "zstd"]),
     },
     TopicKey {
         name: SCHEMA_VALIDATION,
+        section: "Events",
+        label: "Schema validation",
+        broker_name: None,
+        decides_retention: false,
         default_value: "none",
         bounds: "none, id, record-name or topic-record-name",
         description: "What published values must have: id requires the ID of a schema that is registered under the subject TOPIC-value; record-name and topic-record-name, under RECORD or TOPIC-RECORD.",
         kind: Kind::Word(&["none", "id", "record-name", "topic-record-name"]),
     },
     TopicKey {
+        name: timestamps::TYPE,
+        section: "Events",
+        label: "Timestamps",
+        broker_name: Some("log.message.timestamp.type"),
+        decides_retention: false,
+        default_value: "CreateTime",
+        bounds: "CreateTime or LogAppendTime",
+        description: "Source of an event's timestamp: CreateTime uses the publisher's clock, LogAppendTime the broker's.",
+        kind: Kind::Word(&["CreateTime", timestamps::LOG_APPEND_TIME]),
+    },
+    TopicKey {
+        name: timestamps::BEFORE_MAX,
+        section: "Events",
+        label: "Oldest timestamp accepted",
+        broker_name: Some("log.message.timestamp.before.max.ms"),
+        decides_retention: false,
+        default_value: LONG_MAX,
+        bounds: "0.. (milliseconds)",
+        description: "How far an event's timestamp may lie behind the broker's clock.",
+        kind: Kind::Number { min: 0, max: i64::MAX },
+    },
+    TopicKey {
+        name: timestamps::AFTER_MAX,
+        section: "Events",
+        label: "Furthest future timestamp accepted",
+        broker_name: Some("log.message.timestamp.after.max.ms"),
+        decides_retention: false,
+        default_value: LONG_MAX,
+        bounds: "0.. (milliseconds)",
+        description: "How far an event's timestamp may lie ahead of the broker's clock.",
+        kind: Kind::Number { min: 0, max: i64::MAX },
+    },
+    TopicKey {
+        name: MIN_COMPACTION_LAG,
+        section: "Compaction",
+        label: "Compact no sooner than",
+        broker_name: Some("log.cleaner.min.compaction.lag.ms"),
+        decides_retention: true,
+        default_value: "0",
+        bounds: "0.. (milliseconds)",
+        description: "Minimum age at which events of a compacted topic may be compacted away.",
+        kind: Kind::Number { min: 0, max: i64::MAX },
+    },
+    TopicKey {
+        name: MAX_COMPACTION_LAG,
+        section: "Compaction",
+        label: "Compact no later than",
+        broker_name: Some("log.cleaner.max.compaction.lag.ms"),
+        decides_retention: true,
+        default_value: LONG_MAX,
+        bounds: "1.. (milliseconds)",
+        description: "Age at which events of a compacted topic are compacted, however few they are.",
+        kind: Kind::Number { min: 1, max: i64::MAX },
+    },
+    TopicKey {
+        name: DIRTY_RATIO,
+        section: "Compaction",
+        label: "Uncompacted share",
+        broker_name: Some("log.cleaner.min.cleanable.ratio"),
+        decides_retention: false,
+        default_value: "0.5",
+        bounds: "0..1",
+        description: "Share of a partition's bytes that must be uncompacted before it is compacted again.",
+        kind: Kind::Ratio,
+    },
+    TopicKey {
+        name: "delete.retention.ms",
+        section: "Compaction",
+        label: "Keep tombstones for",
+        broker_name: Some("log.cleaner.delete.retention.ms"),
+        decides_retention: true,
+        default_value: "86400000",
+        bounds: "0.. (milliseconds)",
+        description: "How long tombstones are kept in compacted topics.",
+        kind: Kind::Number { min: 0, max: i64::MAX },
+    },
+    TopicKey {
         name: "segment.bytes",
+        section: "Segments",
+        label: "Segment size",
+        broker_name: Some("log.segment.bytes"),
+        decides_retention: false,
         default_value: "67108864",
         bounds: "1048576..2147483647 (bytes)",
         description: "Size at which a partition starts a new segment; only whole segments are deleted.",
@@ -175,6 +240,10 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
     },
     TopicKey {
         name: "segment.ms",
+        section: "Segments",
+        label: "Segment age",
+        broker_name: None,
+        decides_retention: true,
         default_value: "604800000",
         bounds: "1.. (milliseconds)",
         description: "Age at which a partition starts a new segment even if the current one is not full.",
@@ -277,11 +346,10 @@ pub fn requires_schemas(config: &BTreeMap<String, String>) -> bool {
     SubjectStrategy::read(config).is_some()
 }
 
-/// Whether `broker-cli backup restore` has marked the topic as unfinished. Its marker is a
-/// compaction lag of 285 million years plus a 32-bit fingerprint.
+/// Whether `broker-cli backup restore` has marked the topic as unfinished.
 pub fn is_being_restored(config: &BTreeMap<String, String>) -> bool {
-    const MARKER_BASE: u64 = 9_000_000_000_000_000_000;
-    let fingerprint = TopicConfig::read(config).min_compaction_lag_ms.checked_sub(MARKER_BASE);
+    let fingerprint =
+        TopicConfig::read(config).min_compaction_lag_ms.checked_sub(RESTORE_MARKER_BASE);
     fingerprint.is_some_and(|it| u32::try_from(it).is_ok())
 }
 
@@ -385,7 +453,8 @@ fn find(name: &str) -> Option<&'static TopicKey> {
 /// Looks up a key. The error lists all keys.
 fn find_or_error(name: &str) -> Result<&'static TopicKey, BrokerError> {
     find(name).ok_or_else(|| {
-        let names: Vec<&str> = TOPIC_KEYS.iter().map(|key| key.name).collect();
+        let mut names: Vec<&str> = TOPIC_KEYS.iter().map(|key| key.name).collect();
+        names.sort_unstable();
         let suggestion = suggestion(name, key_names());
         invalid(name, format!("no such key{suggestion}; valid keys are {}", names.join(", ")))
     })
@@ -507,7 +576,6 @@ mod tests {
     fn defaults_are_accepted_and_keys_are_sorted() {
         let defaults = complete(&BTreeMap::new());
         assert_eq!(checked(defaults.clone()).unwrap(), defaults);
-        assert!(TOPIC_KEYS.is_sorted_by_key(|key| key.name));
     }
 
     #[test]

@@ -122,11 +122,14 @@ impl Kind {
     pub(super) fn general(self, text: impl Display) -> MirrorFinding {
         let (kind, name, severity, is_blocking) = KINDS[self as usize];
         debug_assert_eq!(kind, self, "the table is in the order of the kinds");
-        let mut finding = MirrorFinding::default();
-        (finding.kind, finding.severity) = (name.to_owned(), severity.to_owned());
-        (finding.resource, finding.text) = (SOURCE.to_owned(), text.to_string());
-        finding.is_blocking = is_blocking;
-        finding
+        MirrorFinding {
+            kind: name.to_owned(),
+            severity: severity.to_owned(),
+            resource: SOURCE.to_owned(),
+            text: text.to_string(),
+            is_blocking,
+            ..Default::default()
+        }
     }
 
     /// Returns a finding whose text is the resource, followed by `predicate`.

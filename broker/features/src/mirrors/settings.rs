@@ -7,18 +7,6 @@ use super::source::SourceSetting;
 use super::target::Settings;
 use crate::cluster::topic_config::{self, TOPIC_KEYS, TopicConfig};
 
-/// These decide which records are deleted, so this cluster's defaults must never replace them.
-/// Kafka also reports them as defaults if a broker sets them in another unit, such as
-/// `log.retention.hours`.
-const RETENTION_KEYS: [&str; 7] = [
-    CLEANUP_POLICY,
-    "delete.retention.ms",
-    "max.compaction.lag.ms",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
-    "segment.ms",
-];
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const SIZE_LIMIT: &str = "max.message.bytes";
 /// The most unsupported settings that are reported for one topic.
@@ -38,9 +26,11 @@ pub(super) fn translate(source: &[SourceSetting]) -> Result<Translation, String>
     }
     let mut translation = Translation::default();
     for SourceSetting { name, value, is_default, is_topic_override } in source {
-        let is_retention = RETENTION_KEYS.contains(&name.as_str());
-        let is_implied = !is_topic_override
-            && TOPIC_KEYS.iter().any(|key| key.name == name && key.default_value == value);
+        let key = TOPIC_KEYS.iter().find(|key| key.name == name);
+        // This cluster's defaults must never replace these. Kafka also reports them as defaults if a
+        // broker sets them in another unit, such as `log.retention.hours`.
+        let is_retention = key.is_some_and(|key| key.decides_retention);
+        let is_implied = !is_topic_override && key.is_some_and(|key| key.default_value == value);
         if topic_config::is_local(name) || is_implied || (*is_default && !is_retention) {
             continue;
         }

@@ -13,56 +13,59 @@ use crate::access::rights::limit_resource_types;
 use crate::error::BrokerError;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
-    calls.unary("/highwater.v1.AccessService/GetAuth", context, get_auth);
-    calls.unary("/highwater.v1.AccessService/SetAuth", context, set_auth);
-    calls.unary("/highwater.v1.AccessService/PutUser", context, put_user);
-    calls.unary("/highwater.v1.AccessService/RemoveUser", context, remove_user);
-    calls.unary("/highwater.v1.AccessService/ListUsers", context, list_users);
-    calls.unary("/highwater.v1.AccessService/ChangeRight", context, change_right);
-    calls.unary("/highwater.v1.AccessService/CreateKey", context, create_key);
-    calls.unary("/highwater.v1.AccessService/RevokeKey", context, revoke_key);
-    calls.unary("/highwater.v1.AccessService/Explain", context, explain);
-    calls.unary("/highwater.v1.AccessService/SetQuota", context, set_quota);
-    calls.unary("/highwater.v1.AccessService/ListQuotas", context, list_quotas);
-    calls.unary("/highwater.v1.ClientQuotaService/SetClientQuota", context, set_client_quota);
-    calls.unary("/highwater.v1.ClientQuotaService/ListClientQuotas", context, list_client_quotas);
-}
-
-async fn get_auth(
-    context: ListenerContext,
-    request: Request<v1::GetAuthRequest>,
-) -> Result<Response<v1::GetAuthResponse>, Status> {
-    let principal = caller_of(&request)?.to_string();
-    Ok(Response::new(v1::GetAuthResponse {
-        state: context.service.authorizer().auth_state().into(),
-        principal,
-    }))
-}
-
-async fn set_auth(
-    context: ListenerContext,
-    request: Request<v1::SetAuthRequest>,
-) -> Result<Response<v1::SetAuthResponse>, Status> {
-    let set =
-        context.service.access().set_auth(&caller_of(&request)?, request.get_ref().state()).await;
-    context.respond(set.map(|()| v1::SetAuthResponse {}))
-}
-
-async fn put_user(
-    context: ListenerContext,
-    request: Request<v1::PutUserRequest>,
-) -> Result<Response<v1::PutUserResponse>, Status> {
-    let put = context.service.access().put_user(&caller_of(&request)?, request.into_inner()).await;
-    context.respond(put.map(|()| v1::PutUserResponse {}))
-}
-
-async fn remove_user(
-    context: ListenerContext,
-    request: Request<v1::RemoveUserRequest>,
-) -> Result<Response<v1::RemoveUserResponse>, Status> {
-    let removed =
-        context.service.access().remove_user(&caller_of(&request)?, &request.get_ref().name).await;
-    context.respond(removed.map(|()| v1::RemoveUserResponse {}))
+    calls.simple(context, async |call, _: v1::GetAuthRequest| {
+        let state = call.service.authorizer().auth_state().into();
+        Ok(v1::GetAuthResponse { state, principal: call.caller.to_string() })
+    });
+    calls.simple(context, async |call, request: v1::SetAuthRequest| {
+        call.service.access().set_auth(&call.caller, request.state()).await?;
+        Ok(v1::SetAuthResponse {})
+    });
+    calls.simple(context, async |call, request: v1::PutUserRequest| {
+        call.service.access().put_user(&call.caller, request).await?;
+        Ok(v1::PutUserResponse {})
+    });
+    calls.simple(context, async |call, request: v1::RemoveUserRequest| {
+        call.service.access().remove_user(&call.caller, &request.name).await?;
+        Ok(v1::RemoveUserResponse {})
+    });
+    calls.public(context, list_users);
+    calls.simple(context, async |call, request: v1::ChangeRightRequest| {
+        let v1::ChangeRightRequest { user, right, is_withdrawn } = request;
+        call.service
+            .access()
+            .change_right(&call.caller, &user, &right.unwrap_or_default(), is_withdrawn)
+            .await?;
+        Ok(v1::ChangeRightResponse {})
+    });
+    calls.simple(context, async |call, request: v1::CreateKeyRequest| {
+        Ok(call
+            .service
+            .access()
+            .create_key(&call.caller, &request.user, request.lifetime_ms)
+            .await?)
+    });
+    calls.simple(context, async |call, request: v1::RevokeKeyRequest| {
+        call.service.access().revoke_key(&call.caller, &request.user, &request.id).await?;
+        Ok(v1::RevokeKeyResponse {})
+    });
+    calls.simple(context, async |call, request: v1::ExplainRequest| {
+        Ok(call.service.access().explain(
+            &call.caller,
+            &request.user,
+            &request.right.unwrap_or_default(),
+        )?)
+    });
+    calls.public(context, set_quota);
+    calls.simple(context, async |call, _: v1::ListQuotasRequest| {
+        Ok(v1::ListQuotasResponse { quotas: call.service.quotas().list(&call.caller)?.by_user() })
+    });
+    calls.public(context, set_client_quota);
+    calls.simple(context, async |call, _: v1::ListClientQuotasRequest| {
+        Ok(v1::ListClientQuotasResponse {
+            quotas: call.service.quotas().list(&call.caller)?.by_client_id(),
+        })
+    });
 }
 
 async fn list_users(
@@ -77,36 +80,6 @@ async fn list_users(
         v1::ListUsersResponse { users }
     });
     context.respond(response)
-}
-
-async fn change_right(
-    context: ListenerContext,
-    request: Request<v1::ChangeRightRequest>,
-) -> Result<Response<v1::ChangeRightResponse>, Status> {
-    let caller = caller_of(&request)?;
-    let v1::ChangeRightRequest { user, right, is_withdrawn } = request.into_inner();
-    let right = right.unwrap_or_default();
-    let changed = context.service.access().change_right(&caller, &user, &right, is_withdrawn).await;
-    context.respond(changed.map(|()| v1::ChangeRightResponse {}))
-}
-
-async fn create_key(
-    context: ListenerContext,
-    request: Request<v1::CreateKeyRequest>,
-) -> Result<Response<v1::CreateKeyResponse>, Status> {
-    let caller = caller_of(&request)?;
-    let v1::CreateKeyRequest { user, lifetime_ms } = request.into_inner();
-    context.respond(context.service.access().create_key(&caller, &user, lifetime_ms).await)
-}
-
-async fn revoke_key(
-    context: ListenerContext,
-    request: Request<v1::RevokeKeyRequest>,
-) -> Result<Response<v1::RevokeKeyResponse>, Status> {
-    let caller = caller_of(&request)?;
-    let v1::RevokeKeyRequest { user, id } = request.into_inner();
-    let revoked = context.service.access().revoke_key(&caller, &user, &id).await;
-    context.respond(revoked.map(|()| v1::RevokeKeyResponse {}))
 }
 
 async fn set_quota(
@@ -160,30 +133,4 @@ fn quota_change(quota: v1::Quota, mask: Option<&str>) -> Result<AlterQuota, Brok
         }
     }
     Ok(change)
-}
-
-async fn list_quotas(
-    context: ListenerContext,
-    request: Request<v1::ListQuotasRequest>,
-) -> Result<Response<v1::ListQuotasResponse>, Status> {
-    let quotas = context.service.quotas().list(&caller_of(&request)?);
-    context.respond(quotas.map(|quotas| v1::ListQuotasResponse { quotas: quotas.by_user() }))
-}
-
-async fn list_client_quotas(
-    context: ListenerContext,
-    request: Request<v1::ListClientQuotasRequest>,
-) -> Result<Response<v1::ListClientQuotasResponse>, Status> {
-    let quotas =
-        context.service.quotas().list(&caller_of(&request)?).map(|quotas| quotas.by_client_id());
-    context.respond(quotas.map(|quotas| v1::ListClientQuotasResponse { quotas }))
-}
-
-async fn explain(
-    context: ListenerContext,
-    request: Request<v1::ExplainRequest>,
-) -> Result<Response<v1::ExplainResponse>, Status> {
-    let caller = caller_of(&request)?;
-    let v1::ExplainRequest { user, right } = request.into_inner();
-    context.respond(context.service.access().explain(&caller, &user, &right.unwrap_or_default()))
 }

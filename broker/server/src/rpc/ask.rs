@@ -23,7 +23,7 @@ const QUEUED_MAX: usize = 4;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.stream("/highwater.v1.AskService/Serve", context, serve);
-    calls.unary("/highwater.v1.AskService/Ask", context, ask);
+    calls.public(context, ask);
     calls.server_stream("/highwater.v1.AskService/AskAll", context, ask_all);
 }
 

@@ -54,7 +54,7 @@ impl Calls {
         &mut self,
         path: &'static str,
         service: &S,
-        method: fn(S, Request<Req>) -> F,
+        method: impl Fn(S, Request<Req>) -> F + Send + Sync + 'static,
     ) -> &mut Method
     where
         S: Clone + Send + Sync + 'static,

@@ -12,14 +12,22 @@ use super::{caller_of, response_memory, subscribe};
 use crate::error::BrokerError;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
-    calls.unary("/highwater.v1.ConsumerService/Fetch", context, fetch);
+    calls.public(context, fetch);
     calls.stream(grpc::SUBSCRIBE, context, subscribe::<v1::SubscribeRequest>);
-    calls.unary("/highwater.v1.FilteredConsumerService/Fetch", context, fetch_filtered);
+    calls.public(context, fetch_filtered);
     calls.stream(grpc::FILTERED_SUBSCRIBE, context, subscribe::<v1::FilteredSubscribeRequest>);
-    calls.unary("/highwater.v1.FilteredConsumerService/Check", context, check_filter);
-    calls.unary("/highwater.v1.BacklogService/Measure", context, measure);
-    calls.unary("/highwater.v1.BacklogService/ListPendingOffsets", context, list_pending_offsets);
-    calls.unary("/highwater.v1.EpochService/FindEpoch", context, find_epoch);
+    calls.simple(context, async |call, request: v1::CheckFilterRequest| {
+        call.service.consume().check_filter(&call.caller, &request)
+    });
+    calls.public(context, measure);
+    calls.simple(context, async |call, request: v1::ListPendingOffsetsRequest| {
+        let offsets =
+            call.service.groups().list_pending_offsets(&call.caller, request, call.timeout);
+        Ok(v1::ListPendingOffsetsResponse { offsets: offsets.await? })
+    });
+    calls.simple(context, async |call, request: v1::FindEpochRequest| {
+        call.service.partitions().find_epoch(&call.caller, &request).await
+    });
 }
 
 fn isolation_of<T>(context: &ListenerContext, request: &Request<T>) -> Result<Isolation, Status> {
@@ -57,14 +65,6 @@ async fn fetch_filtered(
     Ok(response_memory::response(response, memory))
 }
 
-async fn check_filter(
-    context: ListenerContext,
-    request: Request<v1::CheckFilterRequest>,
-) -> Result<Response<v1::CheckFilterResponse>, Status> {
-    let caller = caller_of(&request)?;
-    context.respond(context.service.consume().check_filter(&caller, request.get_ref()))
-}
-
 async fn subscribe<M: subscribe::Inbound>(
     context: ListenerContext,
     request: Request<Streaming<M>>,
@@ -84,22 +84,4 @@ async fn measure(
     let backlogs =
         context.service.groups().measure_topic(&caller, request.get_ref(), isolation).await;
     context.respond(backlogs.map(|backlogs| v1::BacklogServiceMeasureResponse { backlogs }))
-}
-
-async fn list_pending_offsets(
-    context: ListenerContext,
-    request: Request<v1::ListPendingOffsetsRequest>,
-) -> Result<Response<v1::ListPendingOffsetsResponse>, Status> {
-    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    let groups = context.service.groups();
-    let offsets = groups.list_pending_offsets(&caller, request.into_inner(), timeout).await;
-    context.respond(offsets.map(|offsets| v1::ListPendingOffsetsResponse { offsets }))
-}
-
-async fn find_epoch(
-    listener: ListenerContext,
-    request: Request<v1::FindEpochRequest>,
-) -> Result<Response<v1::FindEpochResponse>, Status> {
-    let caller = caller_of(&request)?;
-    listener.respond(listener.service.partitions().find_epoch(&caller, request.get_ref()).await)
 }

@@ -3,13 +3,12 @@
 use highwater_wire::v1;
 use tonic::{Request, Response, Status};
 
+use super::caller_of;
 use super::calls::Calls;
 use super::listener_context::ListenerContext;
-use super::{caller_of, status};
-use crate::service::CallError;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
-    calls.unary("/highwater.v1.DryRunService/Check", context, check);
+    calls.public(context, check);
 }
 
 async fn check(
@@ -19,12 +18,7 @@ async fn check(
     let (caller, request) = (caller_of(&request)?, request.into_inner());
     let checked = context.service.dry_run().check_changes(&caller, request).await;
     context.respond(checked.map(|(mut response, rejection)| {
-        response.rejection = rejection.map(|error| match error {
-            CallError::Local(error) => status::detail(&error, &|node| context.address_of(node)),
-            CallError::Remote { reason, message, metadata } => {
-                status::remote_detail(reason, &message, metadata)
-            }
-        });
+        response.rejection = rejection.map(|error| context.call_detail(&error));
         response
     }))
 }

@@ -19,15 +19,28 @@ const SCOPE_KEY: &str = "highwater-scope";
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.stream("/highwater.v1.GroupService/Join", context, join).admit(Admission::Session);
-    calls.unary("/highwater.v1.GroupService/List", context, list);
-    calls.unary("/highwater.v1.GroupService/Describe", context, describe);
-    calls.unary("/highwater.v1.GroupService/Delete", context, delete);
-    calls.unary("/highwater.v1.GroupService/CommitOffsets", context, commit_offsets);
-    calls.unary("/highwater.v1.GroupService/FetchOffsets", context, fetch_offsets);
-    calls.unary("/highwater.v1.GroupService/ResetOffsets", context, reset_offsets);
-    calls.unary("/highwater.v1.ShareGroupService/List", context, list_share_groups);
-    calls.unary("/highwater.v1.ShareGroupService/ListConfigs", context, list_configs);
-    calls.unary("/highwater.v1.ShareGroupService/UpdateConfig", context, update_config);
+    calls.public(context, list);
+    calls.simple(context, async |call, request: v1::GroupServiceDescribeRequest| {
+        call.service.groups().describe(&call.caller, request, call.timeout).await
+    });
+    calls.simple(context, async |call, request: v1::GroupServiceDeleteRequest| {
+        call.service.groups().delete_anywhere(&call.caller, &request.group).await?;
+        Ok(v1::GroupServiceDeleteResponse {})
+    });
+    calls.simple(context, async |call, request: v1::CommitOffsetsRequest| {
+        call.service.offsets().commit(&call.caller, request, call.timeout).await
+    });
+    calls.simple(context, async |call, request: v1::FetchOffsetsRequest| {
+        call.service.offsets().fetch(&call.caller, &request.group, call.timeout).await
+    });
+    calls.public(context, reset_offsets);
+    calls.public(context, list_share_groups);
+    calls.simple(context, async |call, request: v1::ShareGroupServiceListConfigsRequest| {
+        call.service.configs().list_group_configs(&call.caller, &request.after)
+    });
+    calls.simple(context, async |call, request: v1::ShareGroupServiceUpdateConfigRequest| {
+        call.service.configs().update_group_config(&call.caller, request).await
+    });
 }
 
 async fn join(
@@ -61,23 +74,6 @@ async fn list_share_groups(
     Ok(listed.map(|listings| v1::ShareGroupServiceListResponse { listings }))
 }
 
-async fn list_configs(
-    context: ListenerContext,
-    request: Request<v1::ShareGroupServiceListConfigsRequest>,
-) -> Result<Response<v1::ShareGroupServiceListConfigsResponse>, Status> {
-    let caller = caller_of(&request)?;
-    context.respond(context.service.configs().list_group_configs(&caller, &request.get_ref().after))
-}
-
-async fn update_config(
-    context: ListenerContext,
-    request: Request<v1::ShareGroupServiceUpdateConfigRequest>,
-) -> Result<Response<v1::ShareGroupServiceUpdateConfigResponse>, Status> {
-    let caller = caller_of(&request)?;
-    context
-        .respond(context.service.configs().update_group_config(&caller, request.into_inner()).await)
-}
-
 /// Lists the groups of this node, or of the cluster if the request's metadata asks for that.
 async fn list_in_scope<T: Sync>(
     context: &ListenerContext,
@@ -108,40 +104,6 @@ async fn list_with_coverage(
     let coverage = coverage.to_string().parse().expect("digits are a valid metadata value");
     response.metadata_mut().insert(COVERAGE_KEY, coverage);
     Ok(response)
-}
-
-async fn describe(
-    context: ListenerContext,
-    request: Request<v1::GroupServiceDescribeRequest>,
-) -> Result<Response<v1::GroupServiceDescribeResponse>, Status> {
-    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    context.respond(context.service.groups().describe(&caller, request.into_inner(), timeout).await)
-}
-
-async fn delete(
-    context: ListenerContext,
-    request: Request<v1::GroupServiceDeleteRequest>,
-) -> Result<Response<v1::GroupServiceDeleteResponse>, Status> {
-    let caller = caller_of(&request)?;
-    let deleted = context.service.groups().delete_anywhere(&caller, &request.get_ref().group).await;
-    context.respond(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
-}
-
-async fn commit_offsets(
-    context: ListenerContext,
-    request: Request<v1::CommitOffsetsRequest>,
-) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
-    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    context.respond(context.service.offsets().commit(&caller, request.into_inner(), timeout).await)
-}
-
-async fn fetch_offsets(
-    context: ListenerContext,
-    request: Request<v1::FetchOffsetsRequest>,
-) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
-    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
-    let group = &request.get_ref().group;
-    context.respond(context.service.offsets().fetch(&caller, group, timeout).await)
 }
 
 async fn reset_offsets(

@@ -166,11 +166,6 @@ pub(super) async fn expired(deadline: Option<Duration>) {
     }
 }
 
-/// Returns when a health check must respond to meet the request's deadline.
-pub(super) fn cutoff_of<T>(request: &tonic::Request<T>) -> Cutoff {
-    Cutoff::within(deadline(request.metadata().as_ref()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

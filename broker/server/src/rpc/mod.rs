@@ -28,6 +28,7 @@ mod peers;
 mod preface;
 mod produce;
 mod produce_stream;
+mod public_methods;
 mod pubsub;
 mod queues;
 mod reflection;

@@ -12,14 +12,12 @@ use crate::net::Connection;
 use crate::service::{RequestConditions, TIMEOUT_MS_DEFAULT};
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
-    calls.unary("/highwater.v1.ProducerService/Produce", context, produce).accept_batches();
+    calls.public(context, produce).accept_batches();
     calls.stream(grpc::PRODUCE_STREAM, context, produce_stream).accept_batches();
-    calls
-        .unary("/highwater.v1.ConditionalProducerService/Produce", context, produce_if)
-        .accept_batches();
+    calls.public(context, produce_if).accept_batches();
     // One handler serves both streams, because this one's requests extend the other's.
     calls.stream(grpc::CONDITIONAL_STREAM, context, produce_stream).accept_batches();
-    calls.unary("/highwater.v1.ConditionalProducerService/ClaimFence", context, claim_fence);
+    calls.public(context, claim_fence);
 }
 
 async fn produce(

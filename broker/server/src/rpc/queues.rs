@@ -10,7 +10,6 @@ use super::calls::Calls;
 use super::listener_context::ListenerContext;
 use super::methods::Admission;
 use super::{caller_of, connection_of, response_memory, work};
-use crate::service::QueueService;
 use crate::service::queue_change;
 
 /// Stands in for `WorkDelivery.must_drain` in the response to Receive, which cannot gain a field.
@@ -18,75 +17,75 @@ const MUST_DRAIN_HEADER: &str = "highwater-must-drain";
 /// The metadata by which a worker states that it holds messages.
 const BUSY_HEADER: &str = "highwater-busy";
 
-/// Registers a method whose handler only passes the caller and the request to the service.
-macro_rules! forward {
-    ($calls:ident, $context:ident, $method:literal, $handler:path) => {
-        $calls.unary(
-            concat!("/highwater.v1.", $method),
-            $context,
-            |context: ListenerContext, request| async move {
-                let caller = caller_of(&request)?;
-                let queues = context.service.queues();
-                context.respond($handler(queues, &caller, request.into_inner()).await)
-            },
-        )
-    };
-}
-
-/// Like `forward`, for a change whose response warns of what it has destroyed.
-macro_rules! forward_with_warnings {
-    ($calls:ident, $context:ident, $method:literal, $handler:path, $change:path) => {
-        $calls.unary(
-            concat!("/highwater.v1.", $method),
-            $context,
-            |context: ListenerContext, request| async move {
-                let (caller, request) = (caller_of(&request)?, request.into_inner());
-                let change = $change(Clone::clone(&request));
-                let make = $handler(context.service.queues(), &caller, request);
-                let made = context.service.inspection().with_warnings(&caller, change, make).await;
-                context.respond_with_warnings(made)
-            },
-        )
-    };
-}
-
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
-    forward_with_warnings!(
-        calls,
-        context,
-        "QueueService/Create",
-        QueueService::create,
-        Change::CreateQueue
-    );
-    forward!(calls, context, "QueueService/Get", QueueService::get);
-    forward!(calls, context, "QueueService/List", QueueService::list);
-    calls.unary("/highwater.v1.QueueService/Update", context, update);
-    forward!(calls, context, "QueueService/Delete", QueueService::delete);
-    forward!(calls, context, "QueueService/ListStuck", QueueService::list_stuck);
-    forward_with_warnings!(
-        calls,
-        context,
-        "QueueService/Seek",
-        QueueService::seek,
-        Change::SeekQueue
-    );
-    forward!(calls, context, "QueueService/Retry", QueueService::retry);
-    forward!(calls, context, "QueueService/Skip", QueueService::skip);
-    forward!(calls, context, "QueueAdminService/Describe", QueueService::describe);
-    forward!(calls, context, "QueueAdminService/Search", QueueService::search);
-    forward!(calls, context, "QueueAdminService/Browse", QueueService::browse);
-    forward!(calls, context, "QueueAdminService/Purge", QueueService::purge);
-    forward!(calls, context, "QueueFilterService/ListKept", QueueService::list_kept_filters);
-    forward!(calls, context, "QueueFilterService/SetKept", QueueService::set_kept_filters);
-    calls.unary("/highwater.v1.QueueFilterService/Update", context, update_filter);
-    calls.unary("/highwater.v1.QueueService/Redrive", context, redrive);
-    calls.unary("/highwater.v1.DeadLetterService/Process", context, process_letters);
-    calls.unary("/highwater.v1.QueueService/Receive", context, receive);
+    calls.public(context, create);
+    calls.simple(context, async |call, request: v1::QueueServiceGetRequest| {
+        call.service.queues().get(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::QueueServiceListRequest| {
+        call.service.queues().list(&call.caller, request).await
+    });
+    calls.public(context, update);
+    calls.simple(context, async |call, request: v1::QueueServiceDeleteRequest| {
+        call.service.queues().delete(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::QueueServiceListStuckRequest| {
+        call.service.queues().list_stuck(&call.caller, request).await
+    });
+    calls.public(context, seek);
+    calls.simple(context, async |call, request: v1::QueueServiceRetryRequest| {
+        call.service.queues().retry(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::QueueServiceSkipRequest| {
+        call.service.queues().skip(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::DescribeQueueRequest| {
+        call.service.queues().describe(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SearchQueuesRequest| {
+        call.service.queues().search(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::BrowseQueueRequest| {
+        call.service.queues().browse(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::PurgeQueueRequest| {
+        call.service.queues().purge(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::ListKeptFiltersRequest| {
+        call.service.queues().list_kept_filters(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SetKeptFiltersRequest| {
+        call.service.queues().set_kept_filters(&call.caller, request).await
+    });
+    calls.public(context, update_filter);
+    calls.public(context, redrive);
+    calls.public(context, process_letters);
+    calls.public(context, receive);
     // A quota must not delay these for long, or locks would expire.
     calls.stream("/highwater.v1.QueueService/Work", context, work::serve).admit(Admission::Session);
-    calls
-        .unary("/highwater.v1.QueueService/Acknowledge", context, acknowledge)
-        .admit(Admission::Session);
+    calls.public(context, acknowledge).admit(Admission::Session);
+}
+
+async fn create(
+    context: ListenerContext,
+    request: Request<v1::QueueServiceCreateRequest>,
+) -> Result<Response<v1::QueueServiceCreateResponse>, Status> {
+    let (caller, request) = (caller_of(&request)?, request.into_inner());
+    let change = Change::CreateQueue(request.clone());
+    let make = context.service.queues().create(&caller, request);
+    let made = context.service.inspection().with_warnings(&caller, change, make).await;
+    context.respond_with_warnings(made)
+}
+
+async fn seek(
+    context: ListenerContext,
+    request: Request<v1::QueueServiceSeekRequest>,
+) -> Result<Response<v1::QueueServiceSeekResponse>, Status> {
+    let (caller, request) = (caller_of(&request)?, request.into_inner());
+    let change = Change::SeekQueue(request.clone());
+    let make = context.service.queues().seek(&caller, request);
+    let made = context.service.inspection().with_warnings(&caller, change, make).await;
+    context.respond_with_warnings(made)
 }
 
 async fn update(

@@ -10,52 +10,27 @@ use super::listener_context::{ListenerContext, deadline};
 use super::methods::Admission;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
-    calls.unary("/highwater.v1.RegistryService/Register", context, register);
-    calls.unary("/highwater.v1.RegistryService/Renew", context, renew).admit(Admission::Session);
-    calls.unary("/highwater.v1.RegistryService/Deregister", context, deregister);
-    calls.unary("/highwater.v1.RegistryService/List", context, list);
+    calls.simple(context, async |call, request: v1::RegistryServiceRegisterRequest| {
+        let instance = request.instance.unwrap_or_default();
+        let instance = call.service.requests().register_instance(&call.caller, instance).await?;
+        Ok(v1::RegistryServiceRegisterResponse { instance: Some(instance) })
+    });
+    calls
+        .simple(context, async |call, request: v1::RegistryServiceRenewRequest| {
+            call.service.requests().renew_instance(&call.caller, &request).await
+        })
+        .admit(Admission::Session);
+    calls.simple(context, async |call, request: v1::RegistryServiceDeregisterRequest| {
+        call.service
+            .requests()
+            .deregister_instance(&call.caller, request.service, request.id)
+            .await?;
+        Ok(v1::RegistryServiceDeregisterResponse {})
+    });
+    calls.simple(context, async |call, request: v1::RegistryServiceListRequest| {
+        Ok(call.service.requests().list_instances(&call.caller, &request.service)?)
+    });
     calls.server_stream("/highwater.v1.RegistryService/Watch", context, watch);
-}
-
-async fn register(
-    context: ListenerContext,
-    request: Request<v1::RegistryServiceRegisterRequest>,
-) -> Result<Response<v1::RegistryServiceRegisterResponse>, Status> {
-    let caller = caller_of(&request)?;
-    let instance = request.into_inner().instance.unwrap_or_default();
-    let registered = context.service.requests().register_instance(&caller, instance).await;
-    context.respond(
-        registered.map(|instance| v1::RegistryServiceRegisterResponse { instance: Some(instance) }),
-    )
-}
-
-async fn renew(
-    context: ListenerContext,
-    request: Request<v1::RegistryServiceRenewRequest>,
-) -> Result<Response<v1::RegistryServiceRenewResponse>, Status> {
-    context.respond(
-        context.service.requests().renew_instance(&caller_of(&request)?, request.get_ref()).await,
-    )
-}
-
-async fn deregister(
-    context: ListenerContext,
-    request: Request<v1::RegistryServiceDeregisterRequest>,
-) -> Result<Response<v1::RegistryServiceDeregisterResponse>, Status> {
-    let caller = caller_of(&request)?;
-    let v1::RegistryServiceDeregisterRequest { service, id } = request.into_inner();
-    let result = context.service.requests().deregister_instance(&caller, service, id).await;
-    let result = result.map(|()| v1::RegistryServiceDeregisterResponse {});
-    context.respond(result)
-}
-
-async fn list(
-    context: ListenerContext,
-    request: Request<v1::RegistryServiceListRequest>,
-) -> Result<Response<v1::RegistryServiceListResponse>, Status> {
-    let requests = context.service.requests();
-    let listed = requests.list_instances(&caller_of(&request)?, &request.get_ref().service);
-    context.respond(listed)
 }
 
 async fn watch(

@@ -1,39 +1,46 @@
 //! SchemaService and SchemaIdService of one listener. The rules and permissions are in
 //! [`crate::service`].
 
-use tonic::Request;
+use highwater_wire::v1;
 
-use super::caller_of;
 use super::calls::Calls;
 use super::listener_context::ListenerContext;
-use crate::service::SchemaService;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
-    macro_rules! forward {
-        ($($name:literal => $method:path,)*) => {$(
-            calls.unary(
-                concat!("/highwater.v1.", $name),
-                context,
-                |context: ListenerContext, request: Request<_>| async move {
-                    let caller = caller_of(&request)?;
-                    let schemas = context.service.schemas();
-                    context.respond($method(schemas, &caller, request.into_inner()).await)
-                },
-            );
-        )*};
-    }
-    forward! {
-        "SchemaService/Register" => SchemaService::register,
-        "SchemaService/Lookup" => SchemaService::lookup,
-        "SchemaService/Check" => SchemaService::check,
-        "SchemaService/GetSchema" => SchemaService::get,
-        "SchemaService/GetVersion" => SchemaService::get_version,
-        "SchemaService/ListSubjects" => SchemaService::list_subjects,
-        "SchemaService/ListVersions" => SchemaService::list_versions,
-        "SchemaService/Delete" => SchemaService::delete,
-        "SchemaService/GetSettings" => SchemaService::get_settings,
-        "SchemaService/UpdateSettings" => SchemaService::update_settings,
-        "SchemaIdService/List" => SchemaService::list_ids,
-        "SchemaIdService/Reserve" => SchemaService::reserve_ids,
-    }
+    calls.simple(context, async |call, request: v1::SchemaServiceRegisterRequest| {
+        call.service.schemas().register(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SchemaServiceLookupRequest| {
+        call.service.schemas().lookup(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SchemaServiceCheckRequest| {
+        call.service.schemas().check(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SchemaServiceGetSchemaRequest| {
+        call.service.schemas().get(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SchemaServiceGetVersionRequest| {
+        call.service.schemas().get_version(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SchemaServiceListSubjectsRequest| {
+        call.service.schemas().list_subjects(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SchemaServiceListVersionsRequest| {
+        call.service.schemas().list_versions(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SchemaServiceDeleteRequest| {
+        call.service.schemas().delete(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SchemaServiceGetSettingsRequest| {
+        call.service.schemas().get_settings(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SchemaServiceUpdateSettingsRequest| {
+        call.service.schemas().update_settings(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SchemaIdServiceListRequest| {
+        call.service.schemas().list_ids(&call.caller, request).await
+    });
+    calls.simple(context, async |call, request: v1::SchemaIdServiceReserveRequest| {
+        call.service.schemas().reserve_ids(&call.caller, request).await
+    });
 }

@@ -12,24 +12,31 @@ use crate::net::Connection;
 use crate::service::topic_config;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
-    calls.unary("/highwater.v1.TopicService/Create", context, create);
-    calls.unary("/highwater.v1.TopicService/Update", context, update);
-    calls.unary("/highwater.v1.TopicService/Get", context, get);
-    calls.unary("/highwater.v1.TopicService/List", context, list);
-    calls.unary("/highwater.v1.TopicService/Delete", context, delete);
-    calls.unary("/highwater.v1.TopicService/Trim", context, trim);
-    calls.unary("/highwater.v1.TopicService/Restore", context, restore).accept_batches();
-    calls.unary("/highwater.v1.TopicService/ListOptions", context, list_options);
-    calls.unary("/highwater.v1.TopicService/Plan", context, plan);
-}
-
-async fn create(
-    context: ListenerContext,
-    request: Request<v1::TopicServiceCreateRequest>,
-) -> Result<Response<v1::TopicServiceCreateResponse>, Status> {
-    let created =
-        context.service.topics().create(&caller_of(&request)?, request.into_inner()).await;
-    context.respond(created.map(|topic| v1::TopicServiceCreateResponse { topic: Some(topic) }))
+    calls.simple(context, async |call, request: v1::TopicServiceCreateRequest| {
+        let topic = call.service.topics().create(&call.caller, request).await?;
+        Ok(v1::TopicServiceCreateResponse { topic: Some(topic) })
+    });
+    calls.public(context, update);
+    calls.simple(context, async |call, request: v1::TopicServiceGetRequest| {
+        let topic = call.service.partitions().get_topic(&call.caller, &request.name).await?;
+        Ok(v1::TopicServiceGetResponse { topic: Some(topic) })
+    });
+    calls.simple(context, async |call, request: v1::TopicServiceListRequest| {
+        let topics = call.service.topics().list(&call.caller, request.include_internal)?;
+        Ok(v1::TopicServiceListResponse { topics })
+    });
+    calls.simple(context, async |call, request: v1::TopicServiceDeleteRequest| {
+        let id = call.service.topics().delete(&call.caller, &request.name).await?;
+        Ok(v1::TopicServiceDeleteResponse { id })
+    });
+    calls.simple(context, async |call, request: v1::TopicServiceTrimRequest| {
+        call.service.topics().trim(&call.caller, &request).await
+    });
+    calls.public(context, restore).accept_batches();
+    calls.simple(context, async |_, _: v1::TopicServiceListOptionsRequest| {
+        Ok(v1::TopicServiceListOptionsResponse { options: topic_config::options() })
+    });
+    calls.public(context, plan);
 }
 
 async fn update(
@@ -41,40 +48,6 @@ async fn update(
     context.respond_with_warnings(updated.map(|(topic, warning)| {
         (v1::TopicServiceUpdateResponse { topic: Some(topic) }, Vec::from_iter(warning))
     }))
-}
-
-async fn get(
-    context: ListenerContext,
-    request: Request<v1::TopicServiceGetRequest>,
-) -> Result<Response<v1::TopicServiceGetResponse>, Status> {
-    let partitions = context.service.partitions();
-    let topic = partitions.get_topic(&caller_of(&request)?, &request.get_ref().name).await;
-    context.respond(topic.map(|topic| v1::TopicServiceGetResponse { topic: Some(topic) }))
-}
-
-async fn list(
-    context: ListenerContext,
-    request: Request<v1::TopicServiceListRequest>,
-) -> Result<Response<v1::TopicServiceListResponse>, Status> {
-    let topics =
-        context.service.topics().list(&caller_of(&request)?, request.get_ref().include_internal);
-    context.respond(topics.map(|topics| v1::TopicServiceListResponse { topics }))
-}
-
-async fn delete(
-    context: ListenerContext,
-    request: Request<v1::TopicServiceDeleteRequest>,
-) -> Result<Response<v1::TopicServiceDeleteResponse>, Status> {
-    let deleted =
-        context.service.topics().delete(&caller_of(&request)?, &request.get_ref().name).await;
-    context.respond(deleted.map(|id| v1::TopicServiceDeleteResponse { id }))
-}
-
-async fn trim(
-    context: ListenerContext,
-    request: Request<v1::TopicServiceTrimRequest>,
-) -> Result<Response<v1::TopicServiceTrimResponse>, Status> {
-    context.respond(context.service.topics().trim(&caller_of(&request)?, request.get_ref()).await)
 }
 
 async fn restore(
@@ -109,12 +82,4 @@ async fn plan(
     let deletion = deletion.to_string().parse().expect("names and digits are valid metadata");
     response.metadata_mut().insert(DELETION_KEY, deletion);
     Ok(response)
-}
-
-async fn list_options(
-    _: ListenerContext,
-    _: Request<v1::TopicServiceListOptionsRequest>,
-) -> Result<Response<v1::TopicServiceListOptionsResponse>, Status> {
-    let options = topic_config::options();
-    Ok(Response::new(v1::TopicServiceListOptionsResponse { options }))
 }

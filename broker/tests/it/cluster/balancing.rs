@@ -149,8 +149,7 @@ fn moves_for(report: &GetBalanceResponse, reason: MoveReason) -> (u32, u32) {
 }
 
 async fn try_set_balance(nodes: &Nodes, is_on: bool) -> Result<(), tonic::Status> {
-    let mut request = v1::SetBalanceRequest::default();
-    request.is_on = is_on;
+    let request = v1::SetBalanceRequest { is_on };
     balance(nodes).set_balance(request).await.map(drop)
 }
 
@@ -160,8 +159,7 @@ async fn set_balance(nodes: &Nodes, is_on: bool) {
 }
 
 async fn drain(nodes: &Nodes, node_id: u64, duration_ms: u64) {
-    let mut request = v1::DrainNodeRequest::default();
-    (request.node_id, request.duration_ms) = (node_id, duration_ms);
+    let request = v1::DrainNodeRequest { node_id, duration_ms };
     until("the drain", || async { balance(nodes).drain_node(request).await.is_ok() }).await;
 }
 

@@ -119,8 +119,7 @@ async fn rack_with_most_of_a_partition_is_a_notice_and_cannot_be_stopped() {
     create_in_small_segments(&nodes, 3).await;
     let clients = nodes.clients(0);
     let without_rack = async |rack: &str| {
-        let mut request = v1::CheckRackRequest::default();
-        request.rack = rack.to_owned();
+        let request = v1::CheckRackRequest { rack: rack.to_owned() };
         let checked = BalanceServiceClient::new(clients.channel()).check_rack(request).await;
         checked.map(tonic::Response::into_inner)
     };

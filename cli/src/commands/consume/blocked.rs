@@ -43,7 +43,7 @@ pub(super) async fn warn(admin: &Admin, consume: &Consume, topic: &str, blocked:
 
 pub(super) fn in_queue(queue: &QueueDescription) -> Blocked {
     let blocked = queue.partitions.iter().filter(|it| it.state == QueueState::BlockedByTransaction);
-    blocked.map(|it| (it.partition, it.ack_floor)).collect()
+    blocked.map(|it| (it.partition, it.details.ack_floor)).collect()
 }
 
 /// Warns once about each transaction that blocks a reader.

@@ -3,12 +3,14 @@
 use highwater_client::escape;
 use highwater_client::queue::QueueState;
 use highwater_client::shell;
-use highwater_client::views::queue::{BrowsedMessageView, CountsView, StuckMessageView};
+use highwater_client::views::queue::{
+    BrowsedMessageView, CountsView, QueuePartitionView, StuckMessageView,
+};
 
 use crate::output::{self, human_duration_ms, or_dash, or_unknown, table};
 use crate::position::Timestamp;
 use crate::views::{
-    AgedView, QueueDescriptionView, QueueListView, QueuePartitionView, preview_cell,
+    AgedView, HeldPartitionView, QueueDescriptionView, QueueListView, preview_cell,
 };
 
 pub(super) fn list(queues: &[QueueListView]) -> String {
@@ -60,7 +62,8 @@ pub(super) fn description(view: &QueueDescriptionView) -> String {
             "dead letters",
             "state",
         ];
-        text += &format!("\n{}", table(&headings, partitions.iter().map(partition_row)));
+        text +=
+            &format!("\n{}", table(&headings, partitions.iter().map(|it| partition_row(&it.view))));
     }
     let notes: String = partitions.iter().flat_map(notes).collect();
     if !notes.is_empty() {
@@ -80,7 +83,8 @@ pub(super) fn description(view: &QueueDescriptionView) -> String {
 /// Names the commands that show more about the notes.
 fn advice(view: &QueueDescriptionView) -> String {
     let command = |command: &str| shell::command(command, &view.queue.name, "");
-    let any = |test: fn(&QueuePartitionView) -> bool| view.partitions.iter().any(test);
+    let any =
+        |test: fn(&QueuePartitionView) -> bool| view.partitions.iter().any(|it| test(&it.view));
     let mut text = String::new();
     if any(is_blocked_by_transaction) {
         text += "To list the open transactions: broker-cli transaction list --open\n";
@@ -123,10 +127,10 @@ fn partition_row(view: &QueuePartitionView) -> Vec<String> {
 }
 
 /// Returns a line for each finding that has no column.
-fn notes(view: &QueuePartitionView) -> Vec<String> {
+fn notes(HeldPartitionView { view, held_by }: &HeldPartitionView) -> Vec<String> {
     let positive = |count: Option<u64>| count.filter(|count| *count > 0);
     let findings = [
-        view.blocking_offset.map(|offset| match &view.held_by {
+        view.blocking_offset.map(|offset| match held_by {
             Some(transaction) => transaction.to_string(),
             None => format!("is held back by offset {offset}"),
         }),

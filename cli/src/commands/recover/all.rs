@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use highwater_client::recovery::{
     Candidates, Copies, Lost, RecoveryCandidate, RecoveryPlan, UploadsChoice,
 };
-use highwater_client::{Admin, ClusterInfo, Code};
+use highwater_client::{Admin, ClusterInfo, Code, RetryMode, v1};
 use serde_json::{Value, json};
 
 use super::view::{describe_uploaded, loss_keys, non_empty, store_keys, with};
@@ -134,7 +134,9 @@ pub(crate) async fn run(
         return Err(Failure::usage(message));
     }
     let candidates = async || {
-        let listing = admin.recovery_candidates(topic.as_deref().unwrap_or_default());
+        let request =
+            v1::ListRecoveryCandidatesRequest { topic: topic.clone().unwrap_or_default() };
+        let listing = admin.call(RetryMode::Always, request);
         session.with_timeout("looking for partitions to recover", listing).await
     };
     let mut recoveries = loop {

@@ -37,7 +37,7 @@ pub(crate) async fn run(session: &Session, is_dry_run: bool) -> Result<(), Failu
             }
             planned => planned?,
         };
-        let loss = Loss::for_change(planned.deletion.as_ref(), unset.iter());
+        let loss = Loss::for_change(planned.deletion.as_ref());
         if let Some(loss) = loss.filter(|loss| loss.is_destructive) {
             deletions += &format!("; it {} in topic {name}", loss.summary);
             changes.push(Change::UpdateTopic {

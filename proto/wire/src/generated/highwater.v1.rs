@@ -339,6 +339,50 @@ impl ResourceKind {
         }
     }
 }
+impl crate::Unary for GetAuthRequest {
+    const PATH: &'static str = "/highwater.v1.AccessService/GetAuth";
+    type Response = GetAuthResponse;
+}
+impl crate::Unary for SetAuthRequest {
+    const PATH: &'static str = "/highwater.v1.AccessService/SetAuth";
+    type Response = SetAuthResponse;
+}
+impl crate::Unary for PutUserRequest {
+    const PATH: &'static str = "/highwater.v1.AccessService/PutUser";
+    type Response = PutUserResponse;
+}
+impl crate::Unary for RemoveUserRequest {
+    const PATH: &'static str = "/highwater.v1.AccessService/RemoveUser";
+    type Response = RemoveUserResponse;
+}
+impl crate::Unary for ListUsersRequest {
+    const PATH: &'static str = "/highwater.v1.AccessService/ListUsers";
+    type Response = ListUsersResponse;
+}
+impl crate::Unary for ChangeRightRequest {
+    const PATH: &'static str = "/highwater.v1.AccessService/ChangeRight";
+    type Response = ChangeRightResponse;
+}
+impl crate::Unary for CreateKeyRequest {
+    const PATH: &'static str = "/highwater.v1.AccessService/CreateKey";
+    type Response = CreateKeyResponse;
+}
+impl crate::Unary for RevokeKeyRequest {
+    const PATH: &'static str = "/highwater.v1.AccessService/RevokeKey";
+    type Response = RevokeKeyResponse;
+}
+impl crate::Unary for ExplainRequest {
+    const PATH: &'static str = "/highwater.v1.AccessService/Explain";
+    type Response = ExplainResponse;
+}
+impl crate::Unary for SetQuotaRequest {
+    const PATH: &'static str = "/highwater.v1.AccessService/SetQuota";
+    type Response = SetQuotaResponse;
+}
+impl crate::Unary for ListQuotasRequest {
+    const PATH: &'static str = "/highwater.v1.AccessService/ListQuotas";
+    type Response = ListQuotasResponse;
+}
 /// One header of a record. Keys may repeat; order is kept.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Header {
@@ -929,6 +973,46 @@ impl NodeState {
         }
     }
 }
+impl crate::Unary for GetClusterRequest {
+    const PATH: &'static str = "/highwater.v1.ClusterService/GetCluster";
+    type Response = GetClusterResponse;
+}
+impl crate::Unary for GetHealthRequest {
+    const PATH: &'static str = "/highwater.v1.ClusterService/GetHealth";
+    type Response = GetHealthResponse;
+}
+impl crate::Unary for GetMetadataRequest {
+    const PATH: &'static str = "/highwater.v1.ClusterService/GetMetadata";
+    type Response = GetMetadataResponse;
+}
+impl crate::Unary for TransferLeadershipRequest {
+    const PATH: &'static str = "/highwater.v1.ClusterService/TransferLeadership";
+    type Response = TransferLeadershipResponse;
+}
+impl crate::Unary for ReassignPartitionRequest {
+    const PATH: &'static str = "/highwater.v1.ClusterService/ReassignPartition";
+    type Response = ReassignPartitionResponse;
+}
+impl crate::Unary for AddNodeRequest {
+    const PATH: &'static str = "/highwater.v1.ClusterService/AddNode";
+    type Response = AddNodeResponse;
+}
+impl crate::Unary for RemoveNodeRequest {
+    const PATH: &'static str = "/highwater.v1.ClusterService/RemoveNode";
+    type Response = RemoveNodeResponse;
+}
+impl crate::Unary for RebalanceRequest {
+    const PATH: &'static str = "/highwater.v1.ClusterService/Rebalance";
+    type Response = RebalanceResponse;
+}
+impl crate::Unary for CheckHealthRequest {
+    const PATH: &'static str = "/highwater.v1.ClusterService/CheckHealth";
+    type Response = CheckHealthResponse;
+}
+impl crate::Unary for RecoverRequest {
+    const PATH: &'static str = "/highwater.v1.ClusterService/Recover";
+    type Response = RecoverResponse;
+}
 /// Generated client implementations.
 pub mod cluster_service_client {
     #![allow(
@@ -1311,11 +1395,9 @@ pub mod cluster_service_client {
     }
 }
 /// Requests the state of balancing.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetBalanceRequest {}
 /// The state of balancing.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetBalanceResponse {
     /// Whether the cluster balances itself and replaces dead nodes.
@@ -1339,7 +1421,6 @@ pub struct GetBalanceResponse {
     pub obstacles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A move in progress.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveProgress {
     /// The partition and its nodes.
@@ -1356,7 +1437,6 @@ pub struct MoveProgress {
     pub waits_for: ::prost::alloc::string::String,
 }
 /// The moves with one reason.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveTotal {
     /// The reason.
@@ -1373,7 +1453,6 @@ pub struct MoveTotal {
     pub bytes_left: u64,
 }
 /// Turns balancing on or off. Moves in progress finish in either case.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetBalanceRequest {
     /// The new mode.
@@ -1381,15 +1460,12 @@ pub struct SetBalanceRequest {
     pub is_on: bool,
 }
 /// The mode is committed.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetBalanceResponse {}
 /// Cancels the moves that are not repairs.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelMovesRequest {}
 /// The cancellations are committed, and continue in the background.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelMovesResponse {
     /// The moves that were cancelled.
@@ -1403,7 +1479,6 @@ pub struct CancelMovesResponse {
     pub is_on: bool,
 }
 /// Starts, extends or ends a node's maintenance.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainNodeRequest {
     /// The node's id.
@@ -1414,7 +1489,6 @@ pub struct DrainNodeRequest {
     pub duration_ms: u64,
 }
 /// The change is committed. The node hands over its leaderships in the background.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainNodeResponse {
     /// When the maintenance ends, in milliseconds since the Unix epoch. Absent if it has ended.
@@ -1422,11 +1496,9 @@ pub struct DrainNodeResponse {
     pub until_ms: ::core::option::Option<i64>,
 }
 /// Requests the state of all nodes.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListNodeStatesRequest {}
 /// The state of all nodes.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListNodeStatesResponse {
     /// Sorted by id.
@@ -1434,7 +1506,6 @@ pub struct ListNodeStatesResponse {
     pub nodes: ::prost::alloc::vec::Vec<NodeCondition>,
 }
 /// What `Node` does not show about a node.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeCondition {
     /// The node's id.
@@ -1460,7 +1531,6 @@ pub struct NodeCondition {
     pub is_replaced: bool,
 }
 /// Requests a safety check before a rack is stopped.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckRackRequest {
     /// The rack's name.
@@ -1468,7 +1538,6 @@ pub struct CheckRackRequest {
     pub rack: ::prost::alloc::string::String,
 }
 /// Why a partition moves. The values from REPLICATION_FACTOR on are goals, in their order.
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum MoveReason {
@@ -1537,8 +1606,31 @@ impl MoveReason {
         }
     }
 }
+impl crate::Unary for GetBalanceRequest {
+    const PATH: &'static str = "/highwater.v1.BalanceService/GetBalance";
+    type Response = GetBalanceResponse;
+}
+impl crate::Unary for SetBalanceRequest {
+    const PATH: &'static str = "/highwater.v1.BalanceService/SetBalance";
+    type Response = SetBalanceResponse;
+}
+impl crate::Unary for CancelMovesRequest {
+    const PATH: &'static str = "/highwater.v1.BalanceService/CancelMoves";
+    type Response = CancelMovesResponse;
+}
+impl crate::Unary for DrainNodeRequest {
+    const PATH: &'static str = "/highwater.v1.BalanceService/DrainNode";
+    type Response = DrainNodeResponse;
+}
+impl crate::Unary for ListNodeStatesRequest {
+    const PATH: &'static str = "/highwater.v1.BalanceService/ListNodeStates";
+    type Response = ListNodeStatesResponse;
+}
+impl crate::Unary for CheckRackRequest {
+    const PATH: &'static str = "/highwater.v1.BalanceService/CheckRack";
+    type Response = CheckHealthResponse;
+}
 /// Requests a verification.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VerifyMirrorRequest {
     /// The mirror's name.
@@ -1552,7 +1644,6 @@ pub struct VerifyMirrorRequest {
     pub use_latest: bool,
 }
 /// How the selected topics differ from the source.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MirrorVerification {
     /// The mirror's name.
@@ -1576,7 +1667,6 @@ pub struct MirrorVerification {
     pub findings: ::prost::alloc::vec::Vec<MirrorFinding>,
 }
 /// One difference from the source, or something that could not be checked.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MirrorFinding {
     /// What it reports, such as `topic_not_copied`. Later versions may add kinds.
@@ -1603,6 +1693,10 @@ pub struct MirrorFinding {
     /// A description for people, which names the resource: a clause without a full stop.
     #[prost(string, tag = "8")]
     pub text: ::prost::alloc::string::String,
+}
+impl crate::Unary for VerifyMirrorRequest {
+    const PATH: &'static str = "/highwater.v1.MirrorVerificationService/Verify";
+    type Response = MirrorVerification;
 }
 /// Requests records from one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1946,6 +2040,10 @@ impl FetchFormat {
         }
     }
 }
+impl crate::Unary for FetchRequest {
+    const PATH: &'static str = "/highwater.v1.ConsumerService/Fetch";
+    type Response = FetchResponse;
+}
 /// Requests the backlog in some ranges of one topic.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BacklogServiceMeasureRequest {
@@ -2051,6 +2149,14 @@ pub struct PendingOffset {
     /// When the group received the offset, in milliseconds since the Unix epoch.
     #[prost(int64, tag = "5")]
     pub sent_at_ms: i64,
+}
+impl crate::Unary for BacklogServiceMeasureRequest {
+    const PATH: &'static str = "/highwater.v1.BacklogService/Measure";
+    type Response = BacklogServiceMeasureResponse;
+}
+impl crate::Unary for ListPendingOffsetsRequest {
+    const PATH: &'static str = "/highwater.v1.BacklogService/ListPendingOffsets";
+    type Response = ListPendingOffsetsResponse;
 }
 /// Pauses one coordinator.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2167,7 +2273,6 @@ pub struct CheckCapacityResponse {
     pub exceeded_limits: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Selects the topics of a backup.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckVisibilityRequest {
     /// Names, or prefixes that end with `*`. Empty for all topics.
@@ -2175,7 +2280,6 @@ pub struct CheckVisibilityRequest {
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What a missing permission or a deny rule can omit from the caller's responses.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckVisibilityResponse {
     /// Selected topics.
@@ -2193,6 +2297,26 @@ pub struct CheckVisibilityResponse {
     /// Subjects of the schema registry.
     #[prost(bool, tag = "5")]
     pub hides_subjects: bool,
+}
+impl crate::Unary for PauseCommitsRequest {
+    const PATH: &'static str = "/highwater.v1.BackupService/PauseCommits";
+    type Response = PauseCommitsResponse;
+}
+impl crate::Unary for ResumeCommitsRequest {
+    const PATH: &'static str = "/highwater.v1.BackupService/ResumeCommits";
+    type Response = ResumeCommitsResponse;
+}
+impl crate::Unary for GetPartitionCutRequest {
+    const PATH: &'static str = "/highwater.v1.BackupService/GetPartitionCut";
+    type Response = GetPartitionCutResponse;
+}
+impl crate::Unary for CheckCapacityRequest {
+    const PATH: &'static str = "/highwater.v1.BackupService/CheckCapacity";
+    type Response = CheckCapacityResponse;
+}
+impl crate::Unary for CheckVisibilityRequest {
+    const PATH: &'static str = "/highwater.v1.BackupVisibilityService/CheckVisibility";
+    type Response = CheckVisibilityResponse;
 }
 /// What a member sends.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2727,6 +2851,30 @@ impl GroupState {
         }
     }
 }
+impl crate::Unary for GroupServiceListRequest {
+    const PATH: &'static str = "/highwater.v1.GroupService/List";
+    type Response = GroupServiceListResponse;
+}
+impl crate::Unary for GroupServiceDescribeRequest {
+    const PATH: &'static str = "/highwater.v1.GroupService/Describe";
+    type Response = GroupServiceDescribeResponse;
+}
+impl crate::Unary for GroupServiceDeleteRequest {
+    const PATH: &'static str = "/highwater.v1.GroupService/Delete";
+    type Response = GroupServiceDeleteResponse;
+}
+impl crate::Unary for CommitOffsetsRequest {
+    const PATH: &'static str = "/highwater.v1.GroupService/CommitOffsets";
+    type Response = CommitOffsetsResponse;
+}
+impl crate::Unary for FetchOffsetsRequest {
+    const PATH: &'static str = "/highwater.v1.GroupService/FetchOffsets";
+    type Response = FetchOffsetsResponse;
+}
+impl crate::Unary for ResetOffsetsRequest {
+    const PATH: &'static str = "/highwater.v1.GroupService/ResetOffsets";
+    type Response = ResetOffsetsResponse;
+}
 /// Generated client implementations.
 pub mod group_service_client {
     #![allow(
@@ -3034,7 +3182,6 @@ pub struct RecoveryCandidate {
     pub needs_conflict: bool,
 }
 /// Lists the surviving copies of a Raft group, or recovers it.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoveryServiceRecoverRequest {
     /// The group, and the node to recover from.
@@ -3045,7 +3192,6 @@ pub struct RecoveryServiceRecoverRequest {
     pub uploads: i32,
 }
 /// The copies that existed before any recovery.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryServiceRecoverResponse {
     /// The copies on nodes.
@@ -3078,7 +3224,6 @@ pub struct RecoveryServiceRecoverResponse {
     pub busy_node_ids: ::prost::alloc::vec::Vec<u64>,
 }
 /// A partition's newest history in the object store.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UploadedCopy {
     /// The first offset.
@@ -3095,8 +3240,6 @@ pub struct UploadedCopy {
     pub leader_epoch: u64,
 }
 /// What a recovery from one node does.
-#[derive(Eq, Hash)]
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryPlan {
     /// The node.
@@ -3140,7 +3283,6 @@ pub struct RecoveryPlan {
     pub alternative_node_id: u64,
 }
 /// The offsets start \<= offset \< end.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LostOffsets {
     /// First offset in the range.
@@ -3151,7 +3293,6 @@ pub struct LostOffsets {
     pub end: i64,
 }
 /// Partitions that have objects in the store, but are not in the metadata.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnknownUploads {
     /// The topic's ID.
@@ -3165,7 +3306,6 @@ pub struct UnknownUploads {
     pub partitions: ::prost::alloc::vec::Vec<u32>,
 }
 /// What a recovery does if it cannot keep both the chosen replica's events and all uploaded ones.
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum UploadsChoice {
@@ -3197,6 +3337,14 @@ impl UploadsChoice {
             _ => None,
         }
     }
+}
+impl crate::Unary for RecoveryServiceRecoverRequest {
+    const PATH: &'static str = "/highwater.v1.RecoveryService/Recover";
+    type Response = RecoveryServiceRecoverResponse;
+}
+impl crate::Unary for ListRecoveryCandidatesRequest {
+    const PATH: &'static str = "/highwater.v1.RecoveryService/ListCandidates";
+    type Response = ListRecoveryCandidatesResponse;
 }
 /// Creates a topic.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3527,6 +3675,42 @@ impl PartitionState {
         }
     }
 }
+impl crate::Unary for TopicServiceCreateRequest {
+    const PATH: &'static str = "/highwater.v1.TopicService/Create";
+    type Response = TopicServiceCreateResponse;
+}
+impl crate::Unary for TopicServiceUpdateRequest {
+    const PATH: &'static str = "/highwater.v1.TopicService/Update";
+    type Response = TopicServiceUpdateResponse;
+}
+impl crate::Unary for TopicServiceGetRequest {
+    const PATH: &'static str = "/highwater.v1.TopicService/Get";
+    type Response = TopicServiceGetResponse;
+}
+impl crate::Unary for TopicServiceListRequest {
+    const PATH: &'static str = "/highwater.v1.TopicService/List";
+    type Response = TopicServiceListResponse;
+}
+impl crate::Unary for TopicServiceDeleteRequest {
+    const PATH: &'static str = "/highwater.v1.TopicService/Delete";
+    type Response = TopicServiceDeleteResponse;
+}
+impl crate::Unary for TopicServiceTrimRequest {
+    const PATH: &'static str = "/highwater.v1.TopicService/Trim";
+    type Response = TopicServiceTrimResponse;
+}
+impl crate::Unary for TopicServiceRestoreRequest {
+    const PATH: &'static str = "/highwater.v1.TopicService/Restore";
+    type Response = TopicServiceRestoreResponse;
+}
+impl crate::Unary for TopicServiceListOptionsRequest {
+    const PATH: &'static str = "/highwater.v1.TopicService/ListOptions";
+    type Response = TopicServiceListOptionsResponse;
+}
+impl crate::Unary for TopicServicePlanRequest {
+    const PATH: &'static str = "/highwater.v1.TopicService/Plan";
+    type Response = TopicServicePlanResponse;
+}
 /// Requests what needs attention.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetAttentionRequest {}
@@ -3634,6 +3818,14 @@ pub struct PreviewLossResponse {
     /// The ID of the topic or queue that would change; empty for a group or a new queue.
     #[prost(string, tag = "6")]
     pub id: ::prost::alloc::string::String,
+}
+impl crate::Unary for GetAttentionRequest {
+    const PATH: &'static str = "/highwater.v1.InspectionService/GetAttention";
+    type Response = GetAttentionResponse;
+}
+impl crate::Unary for PreviewLossRequest {
+    const PATH: &'static str = "/highwater.v1.InspectionService/PreviewLoss";
+    type Response = PreviewLossResponse;
 }
 /// A queue's definition.
 ///
@@ -4585,8 +4777,55 @@ impl QueueMessageState {
         }
     }
 }
+impl crate::Unary for QueueServiceCreateRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/Create";
+    type Response = QueueServiceCreateResponse;
+}
+impl crate::Unary for QueueServiceGetRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/Get";
+    type Response = QueueServiceGetResponse;
+}
+impl crate::Unary for QueueServiceListRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/List";
+    type Response = QueueServiceListResponse;
+}
+impl crate::Unary for QueueServiceUpdateRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/Update";
+    type Response = QueueServiceUpdateResponse;
+}
+impl crate::Unary for QueueServiceDeleteRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/Delete";
+    type Response = QueueServiceDeleteResponse;
+}
+impl crate::Unary for QueueServiceReceiveRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/Receive";
+    type Response = QueueServiceReceiveResponse;
+}
+impl crate::Unary for QueueServiceAcknowledgeRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/Acknowledge";
+    type Response = QueueServiceAcknowledgeResponse;
+}
+impl crate::Unary for QueueServiceListStuckRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/ListStuck";
+    type Response = QueueServiceListStuckResponse;
+}
+impl crate::Unary for QueueServiceSeekRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/Seek";
+    type Response = QueueServiceSeekResponse;
+}
+impl crate::Unary for QueueServiceRetryRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/Retry";
+    type Response = QueueServiceRetryResponse;
+}
+impl crate::Unary for QueueServiceSkipRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/Skip";
+    type Response = QueueServiceSkipResponse;
+}
+impl crate::Unary for QueueServiceRedriveRequest {
+    const PATH: &'static str = "/highwater.v1.QueueService/Redrive";
+    type Response = QueueServiceRedriveResponse;
+}
 /// Requests the effect of a change.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LossServicePreviewRequest {
     /// The change; required.
@@ -4596,7 +4835,6 @@ pub struct LossServicePreviewRequest {
 /// Nested message and enum types in `LossServicePreviewRequest`.
 pub mod loss_service_preview_request {
     /// The change; required.
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Change {
         /// Creating a queue.
@@ -4615,7 +4853,6 @@ pub mod loss_service_preview_request {
     }
 }
 /// Changes a queue's settings.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueFilterServiceUpdateRequest {
     /// The change.
@@ -4628,7 +4865,6 @@ pub struct QueueFilterServiceUpdateRequest {
 }
 /// An earlier filter of a queue. Within its offsets, an event is a message if it matches this filter
 /// or the current one.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeptFilter {
     /// The filter; empty if the queue had none.
@@ -4643,7 +4879,6 @@ pub struct KeptFilter {
     pub discards: bool,
 }
 /// The offsets start \<= offset \< end.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeptOffsets {
     /// First offset in the range.
@@ -4654,7 +4889,6 @@ pub struct KeptOffsets {
     pub end: i64,
 }
 /// Requests a queue's earlier filters.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListKeptFiltersRequest {
     /// The queue's name.
@@ -4662,7 +4896,6 @@ pub struct ListKeptFiltersRequest {
     pub queue: ::prost::alloc::string::String,
 }
 /// A queue's earlier filters.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListKeptFiltersResponse {
     /// At most 16, oldest first. Their messages may have been finished since.
@@ -4670,7 +4903,6 @@ pub struct ListKeptFiltersResponse {
     pub filters: ::prost::alloc::vec::Vec<KeptFilter>,
 }
 /// Replaces a queue's earlier filters.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetKeptFiltersRequest {
     /// The queue's name.
@@ -4681,9 +4913,24 @@ pub struct SetKeptFiltersRequest {
     pub filters: ::prost::alloc::vec::Vec<KeptFilter>,
 }
 /// Every partition uses the filters.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetKeptFiltersResponse {}
+impl crate::Unary for LossServicePreviewRequest {
+    const PATH: &'static str = "/highwater.v1.LossService/Preview";
+    type Response = PreviewLossResponse;
+}
+impl crate::Unary for QueueFilterServiceUpdateRequest {
+    const PATH: &'static str = "/highwater.v1.QueueFilterService/Update";
+    type Response = QueueServiceUpdateResponse;
+}
+impl crate::Unary for ListKeptFiltersRequest {
+    const PATH: &'static str = "/highwater.v1.QueueFilterService/ListKept";
+    type Response = ListKeptFiltersResponse;
+}
+impl crate::Unary for SetKeptFiltersRequest {
+    const PATH: &'static str = "/highwater.v1.QueueFilterService/SetKept";
+    type Response = SetKeptFiltersResponse;
+}
 /// Requests a new mirror.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateMirrorRequest {
@@ -4906,6 +5153,38 @@ impl MirroredTopicState {
         }
     }
 }
+impl crate::Unary for CreateMirrorRequest {
+    const PATH: &'static str = "/highwater.v1.MirrorService/Create";
+    type Response = MirrorResponse;
+}
+impl crate::Unary for AlterMirrorRequest {
+    const PATH: &'static str = "/highwater.v1.MirrorService/Alter";
+    type Response = MirrorResponse;
+}
+impl crate::Unary for ListMirrorsRequest {
+    const PATH: &'static str = "/highwater.v1.MirrorService/List";
+    type Response = ListMirrorsResponse;
+}
+impl crate::Unary for DescribeMirrorRequest {
+    const PATH: &'static str = "/highwater.v1.MirrorService/Describe";
+    type Response = MirrorResponse;
+}
+impl crate::Unary for PromoteMirrorRequest {
+    const PATH: &'static str = "/highwater.v1.MirrorService/Promote";
+    type Response = MirrorResponse;
+}
+impl crate::Unary for FailoverMirrorRequest {
+    const PATH: &'static str = "/highwater.v1.MirrorService/Failover";
+    type Response = MirrorResponse;
+}
+impl crate::Unary for DeleteMirrorRequest {
+    const PATH: &'static str = "/highwater.v1.MirrorService/Delete";
+    type Response = DeleteMirrorResponse;
+}
+impl crate::Unary for ListReadOnlyTopicsRequest {
+    const PATH: &'static str = "/highwater.v1.MirrorService/ListReadOnlyTopics";
+    type Response = ListReadOnlyTopicsResponse;
+}
 /// Complements QueueCounts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueOutcomes {
@@ -5047,6 +5326,22 @@ pub struct PurgeQueueResponse {
     /// The offset before which each partition was purged.
     #[prost(btree_map = "uint32, int64", tag = "3")]
     pub end_offsets: ::prost::alloc::collections::BTreeMap<u32, i64>,
+}
+impl crate::Unary for DescribeQueueRequest {
+    const PATH: &'static str = "/highwater.v1.QueueAdminService/Describe";
+    type Response = DescribeQueueResponse;
+}
+impl crate::Unary for SearchQueuesRequest {
+    const PATH: &'static str = "/highwater.v1.QueueAdminService/Search";
+    type Response = SearchQueuesResponse;
+}
+impl crate::Unary for BrowseQueueRequest {
+    const PATH: &'static str = "/highwater.v1.QueueAdminService/Browse";
+    type Response = BrowseQueueResponse;
+}
+impl crate::Unary for PurgeQueueRequest {
+    const PATH: &'static str = "/highwater.v1.QueueAdminService/Purge";
+    type Response = PurgeQueueResponse;
 }
 /// Consecutive offsets of a dead-letter topic.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5218,8 +5513,11 @@ impl DeadLetterAction {
         }
     }
 }
+impl crate::Unary for DeadLetterServiceProcessRequest {
+    const PATH: &'static str = "/highwater.v1.DeadLetterService/Process";
+    type Response = DeadLetterServiceProcessResponse;
+}
 /// Selects copies.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSetAsideRequest {
     /// A topic's name or ID; empty for all topics.
@@ -5227,7 +5525,6 @@ pub struct ListSetAsideRequest {
     pub topic: ::prost::alloc::string::String,
 }
 /// The copies, by node.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListSetAsideResponse {
     /// The copies on the nodes that responded.
@@ -5241,7 +5538,6 @@ pub struct ListSetAsideResponse {
     >,
 }
 /// One copy of a partition.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetAsideCopy {
     /// The node that has it.
@@ -5277,7 +5573,6 @@ pub struct SetAsideCopy {
     pub error: ::prost::alloc::string::String,
 }
 /// Requests part of a copy.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadSetAsideRequest {
     /// The node that has it.
@@ -5291,7 +5586,6 @@ pub struct ReadSetAsideRequest {
     pub offset: i64,
 }
 /// Part of a copy.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadSetAsideResponse {
     /// Record batches in their stored form. The first may start before the requested offset.
@@ -5323,7 +5617,6 @@ pub struct CompareSetAsideResponse {
     pub copy: ::core::option::Option<SetAsideCopy>,
 }
 /// Selects the copies to delete.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteSetAsideRequest {
     /// The node that has them.
@@ -5334,12 +5627,27 @@ pub struct DeleteSetAsideRequest {
     pub directories: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The copies are deleted.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteSetAsideResponse {
     /// Their number.
     #[prost(uint32, tag = "1")]
     pub deleted: u32,
+}
+impl crate::Unary for ListSetAsideRequest {
+    const PATH: &'static str = "/highwater.v1.SetAsideService/List";
+    type Response = ListSetAsideResponse;
+}
+impl crate::Unary for ReadSetAsideRequest {
+    const PATH: &'static str = "/highwater.v1.SetAsideService/Read";
+    type Response = ReadSetAsideResponse;
+}
+impl crate::Unary for CompareSetAsideRequest {
+    const PATH: &'static str = "/highwater.v1.SetAsideService/Compare";
+    type Response = CompareSetAsideResponse;
+}
+impl crate::Unary for DeleteSetAsideRequest {
+    const PATH: &'static str = "/highwater.v1.SetAsideService/Delete";
+    type Response = DeleteSetAsideResponse;
 }
 /// A record to publish later.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5518,6 +5826,18 @@ impl ScheduleState {
         }
     }
 }
+impl crate::Unary for ScheduleServiceCreateRequest {
+    const PATH: &'static str = "/highwater.v1.ScheduleService/Create";
+    type Response = ScheduleServiceCreateResponse;
+}
+impl crate::Unary for ScheduleServiceCancelRequest {
+    const PATH: &'static str = "/highwater.v1.ScheduleService/Cancel";
+    type Response = ScheduleServiceCancelResponse;
+}
+impl crate::Unary for ScheduleServiceListRequest {
+    const PATH: &'static str = "/highwater.v1.ScheduleService/List";
+    type Response = ScheduleServiceListResponse;
+}
 /// When a schedule recurs.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Recurrence {
@@ -5602,6 +5922,10 @@ pub struct DeclareScheduleResponse {
     /// False if the same schedule already existed.
     #[prost(bool, tag = "3")]
     pub changed: bool,
+}
+impl crate::Unary for DeclareScheduleRequest {
+    const PATH: &'static str = "/highwater.v1.RecurringScheduleService/Declare";
+    type Response = DeclareScheduleResponse;
 }
 /// A schema that another schema uses.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6127,6 +6451,46 @@ impl DeletedFilter {
         }
     }
 }
+impl crate::Unary for SchemaServiceRegisterRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaService/Register";
+    type Response = SchemaServiceRegisterResponse;
+}
+impl crate::Unary for SchemaServiceLookupRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaService/Lookup";
+    type Response = SchemaServiceLookupResponse;
+}
+impl crate::Unary for SchemaServiceCheckRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaService/Check";
+    type Response = SchemaServiceCheckResponse;
+}
+impl crate::Unary for SchemaServiceGetSchemaRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaService/GetSchema";
+    type Response = SchemaServiceGetSchemaResponse;
+}
+impl crate::Unary for SchemaServiceGetVersionRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaService/GetVersion";
+    type Response = SchemaServiceGetVersionResponse;
+}
+impl crate::Unary for SchemaServiceListSubjectsRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaService/ListSubjects";
+    type Response = SchemaServiceListSubjectsResponse;
+}
+impl crate::Unary for SchemaServiceListVersionsRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaService/ListVersions";
+    type Response = SchemaServiceListVersionsResponse;
+}
+impl crate::Unary for SchemaServiceDeleteRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaService/Delete";
+    type Response = SchemaServiceDeleteResponse;
+}
+impl crate::Unary for SchemaServiceGetSettingsRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaService/GetSettings";
+    type Response = SchemaServiceGetSettingsResponse;
+}
+impl crate::Unary for SchemaServiceUpdateSettingsRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaService/UpdateSettings";
+    type Response = SchemaServiceUpdateSettingsResponse;
+}
 /// A registry's counters, and some of its permanently deleted schemas.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UsedSchemaIds {
@@ -6177,6 +6541,14 @@ pub struct SchemaIdServiceReserveRequest {
 /// The IDs are reserved.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchemaIdServiceReserveResponse {}
+impl crate::Unary for SchemaIdServiceListRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaIdService/List";
+    type Response = SchemaIdServiceListResponse;
+}
+impl crate::Unary for SchemaIdServiceReserveRequest {
+    const PATH: &'static str = "/highwater.v1.SchemaIdService/Reserve";
+    type Response = SchemaIdServiceReserveResponse;
+}
 /// The producer that may write under a name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransactionProducer {
@@ -6404,6 +6776,26 @@ impl TransactionState {
         }
     }
 }
+impl crate::Unary for TransactionServiceBeginRequest {
+    const PATH: &'static str = "/highwater.v1.TransactionService/Begin";
+    type Response = TransactionServiceBeginResponse;
+}
+impl crate::Unary for TransactionServiceCommitRequest {
+    const PATH: &'static str = "/highwater.v1.TransactionService/Commit";
+    type Response = TransactionServiceCommitResponse;
+}
+impl crate::Unary for TransactionServiceAbortRequest {
+    const PATH: &'static str = "/highwater.v1.TransactionService/Abort";
+    type Response = TransactionServiceAbortResponse;
+}
+impl crate::Unary for TransactionServiceDescribeRequest {
+    const PATH: &'static str = "/highwater.v1.TransactionService/Describe";
+    type Response = TransactionServiceDescribeResponse;
+}
+impl crate::Unary for TransactionServiceListRequest {
+    const PATH: &'static str = "/highwater.v1.TransactionService/List";
+    type Response = TransactionServiceListResponse;
+}
 /// One process that provides a service. The metadata group stores it in this form.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceInstance {
@@ -6502,6 +6894,22 @@ pub struct RegistryServiceWatchResponse {
     /// Ids of instances that were removed.
     #[prost(string, repeated, tag = "3")]
     pub gone_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl crate::Unary for RegistryServiceRegisterRequest {
+    const PATH: &'static str = "/highwater.v1.RegistryService/Register";
+    type Response = RegistryServiceRegisterResponse;
+}
+impl crate::Unary for RegistryServiceRenewRequest {
+    const PATH: &'static str = "/highwater.v1.RegistryService/Renew";
+    type Response = RegistryServiceRenewResponse;
+}
+impl crate::Unary for RegistryServiceDeregisterRequest {
+    const PATH: &'static str = "/highwater.v1.RegistryService/Deregister";
+    type Response = RegistryServiceDeregisterResponse;
+}
+impl crate::Unary for RegistryServiceListRequest {
+    const PATH: &'static str = "/highwater.v1.RegistryService/List";
+    type Response = RegistryServiceListResponse;
 }
 /// Generated client implementations.
 pub mod registry_service_client {
@@ -6941,6 +7349,10 @@ pub struct Withdrawn {
     #[prost(uint64, tag = "1")]
     pub question_id: u64,
 }
+impl crate::Unary for AskRequest {
+    const PATH: &'static str = "/highwater.v1.AskService/Ask";
+    type Response = AskResponse;
+}
 /// Generated client implementations.
 pub mod ask_service_client {
     #![allow(
@@ -7148,6 +7560,14 @@ pub struct ListClientQuotasResponse {
     #[prost(message, repeated, tag = "1")]
     pub quotas: ::prost::alloc::vec::Vec<ClientQuota>,
 }
+impl crate::Unary for SetClientQuotaRequest {
+    const PATH: &'static str = "/highwater.v1.ClientQuotaService/SetClientQuota";
+    type Response = SetClientQuotaResponse;
+}
+impl crate::Unary for ListClientQuotasRequest {
+    const PATH: &'static str = "/highwater.v1.ClientQuotaService/ListClientQuotas";
+    type Response = ListClientQuotasResponse;
+}
 /// Records for one topic.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceRequest {
@@ -7344,6 +7764,10 @@ pub struct Goodbye {
     #[prost(string, tag = "1")]
     pub message: ::prost::alloc::string::String,
 }
+impl crate::Unary for ProduceRequest {
+    const PATH: &'static str = "/highwater.v1.ProducerService/Produce";
+    type Response = ProduceResponse;
+}
 /// What a partition's leader checks before it appends a batch. A batch with any condition needs
 /// ACKS_QUORUM_FSYNC, and cannot be part of a transaction. A duplicate is acknowledged without
 /// checking the other conditions.
@@ -7452,6 +7876,14 @@ pub struct ClaimFenceResponse {
     #[prost(int64, tag = "2")]
     pub next_offset: i64,
 }
+impl crate::Unary for ConditionalProduceRequest {
+    const PATH: &'static str = "/highwater.v1.ConditionalProducerService/Produce";
+    type Response = ProduceResponse;
+}
+impl crate::Unary for ClaimFenceRequest {
+    const PATH: &'static str = "/highwater.v1.ConditionalProducerService/ClaimFence";
+    type Response = ClaimFenceResponse;
+}
 /// Specifies an epoch of one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FindEpochRequest {
@@ -7495,8 +7927,11 @@ pub struct FindEpochResponse {
     #[prost(uint64, tag = "3")]
     pub current_leader_epoch: u64,
 }
+impl crate::Unary for FindEpochRequest {
+    const PATH: &'static str = "/highwater.v1.EpochService/FindEpoch";
+    type Response = FindEpochResponse;
+}
 /// Selects what is surveyed besides the nodes and partitions.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SurveyHealthRequest {
     /// Includes groups, queues, schedules, transactions, schemas, mirrors and tiered storage. In a
@@ -7505,7 +7940,6 @@ pub struct SurveyHealthRequest {
     pub includes_applications: bool,
 }
 /// The result of a survey.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HealthReport {
     /// Whether no finding is a problem.
@@ -7531,7 +7965,6 @@ pub struct HealthReport {
     pub dead_node_ids: ::prost::alloc::vec::Vec<u64>,
 }
 /// One thing that a survey has found.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HealthFinding {
     /// What was found, such as `node_down`. Later versions may add kinds.
@@ -7571,7 +8004,6 @@ pub struct HealthFinding {
     pub command: ::prost::alloc::string::String,
 }
 /// One way to resolve a finding.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Remedy {
     /// In order. A survey afterwards may name further steps.
@@ -7579,7 +8011,6 @@ pub struct Remedy {
     pub steps: ::prost::alloc::vec::Vec<RemedyStep>,
 }
 /// A step of a remedy.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemedyStep {
     /// What it does.
@@ -7593,7 +8024,6 @@ pub struct RemedyStep {
     pub arguments: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What a finding means for the cluster.
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum FindingSeverity {
@@ -7643,7 +8073,6 @@ impl FindingSeverity {
     }
 }
 /// What a step of a remedy does.
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum RemedyAction {
@@ -7695,6 +8124,10 @@ impl RemedyAction {
             _ => None,
         }
     }
+}
+impl crate::Unary for SurveyHealthRequest {
+    const PATH: &'static str = "/highwater.v1.HealthService/Survey";
+    type Response = HealthReport;
 }
 /// Requests a test of the store.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7811,12 +8244,18 @@ pub struct RemotePartitionStatus {
     #[prost(string, tag = "13")]
     pub error: ::prost::alloc::string::String,
 }
+impl crate::Unary for CheckRemoteRequest {
+    const PATH: &'static str = "/highwater.v1.RemoteService/Check";
+    type Response = CheckRemoteResponse;
+}
+impl crate::Unary for GetRemoteStatusRequest {
+    const PATH: &'static str = "/highwater.v1.RemoteService/GetStatus";
+    type Response = GetRemoteStatusResponse;
+}
 /// Requests a test of the store.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoteScrubServiceCheckRequest {}
 /// The result of the test.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RemoteScrubServiceCheckResponse {
     /// Sorted by node ID.
@@ -7827,7 +8266,6 @@ pub struct RemoteScrubServiceCheckResponse {
     pub warnings: ::prost::alloc::vec::Vec<RemoteNodeProblem>,
 }
 /// Requests the results of scrubs.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListScrubsRequest {
     /// The topics' names, which need `see`. Empty means all topics that the caller may see.
@@ -7838,7 +8276,6 @@ pub struct ListScrubsRequest {
     pub scrubs_first: bool,
 }
 /// The results of scrubs.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListScrubsResponse {
     /// Sorted by topic and partition. A partition whose leader did not report it is absent.
@@ -7846,7 +8283,6 @@ pub struct ListScrubsResponse {
     pub partitions: ::prost::alloc::vec::Vec<PartitionScrub>,
 }
 /// What a partition's leader last found in the store.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartitionScrub {
     /// The topic's name.
@@ -7872,7 +8308,6 @@ pub struct PartitionScrub {
     pub local_start_offset: i64,
 }
 /// A damaged manifest, or consecutive objects with the same damage.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoteDamage {
     /// The first affected offset.
@@ -7893,6 +8328,14 @@ pub struct RemoteDamage {
     /// Whether it is the manifest.
     #[prost(bool, tag = "6")]
     pub is_manifest: bool,
+}
+impl crate::Unary for RemoteScrubServiceCheckRequest {
+    const PATH: &'static str = "/highwater.v1.RemoteScrubService/Check";
+    type Response = RemoteScrubServiceCheckResponse;
+}
+impl crate::Unary for ListScrubsRequest {
+    const PATH: &'static str = "/highwater.v1.RemoteScrubService/List";
+    type Response = ListScrubsResponse;
 }
 /// One access control rule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7993,11 +8436,9 @@ pub struct CheckAclsResponse {
     pub decisions: ::prost::alloc::vec::Vec<AclDecision>,
 }
 /// Requests the caller's groups.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetCallerGroupsRequest {}
 /// The caller's groups.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetCallerGroupsResponse {
     /// Their names, sorted. Empty without a token, or if `auth.oidc.groups_claim` is not set.
@@ -8005,7 +8446,6 @@ pub struct GetCallerGroupsResponse {
     pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Checks the principals of existing or planned rules.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckPrincipalsRequest {
     /// At most 1,000, each as in a rule.
@@ -8013,7 +8453,6 @@ pub struct CheckPrincipalsRequest {
     pub principals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The principals that match no client.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckPrincipalsResponse {
     /// A human-readable warning for each cause, with its principals and the remedy.
@@ -8021,7 +8460,6 @@ pub struct CheckPrincipalsResponse {
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Evaluates operations for a member of groups.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckMemberAclsRequest {
     /// At most 1,000.
@@ -8171,6 +8609,38 @@ impl AclOperation {
         }
     }
 }
+impl crate::Unary for ListAclsRequest {
+    const PATH: &'static str = "/highwater.v1.AclService/ListAcls";
+    type Response = ListAclsResponse;
+}
+impl crate::Unary for CreateAclsRequest {
+    const PATH: &'static str = "/highwater.v1.AclService/CreateAcls";
+    type Response = CreateAclsResponse;
+}
+impl crate::Unary for DeleteAclsRequest {
+    const PATH: &'static str = "/highwater.v1.AclService/DeleteAcls";
+    type Response = DeleteAclsResponse;
+}
+impl crate::Unary for CheckAclsRequest {
+    const PATH: &'static str = "/highwater.v1.AclService/CheckAcls";
+    type Response = CheckAclsResponse;
+}
+impl crate::Unary for GetCallerGroupsRequest {
+    const PATH: &'static str = "/highwater.v1.PrincipalService/GetCallerGroups";
+    type Response = GetCallerGroupsResponse;
+}
+impl crate::Unary for CheckPrincipalsRequest {
+    const PATH: &'static str = "/highwater.v1.PrincipalService/CheckPrincipals";
+    type Response = CheckPrincipalsResponse;
+}
+impl crate::Unary for CheckMemberAclsRequest {
+    const PATH: &'static str = "/highwater.v1.PrincipalService/CheckMemberAcls";
+    type Response = CheckAclsResponse;
+}
+impl crate::Unary for FlushAuditRequest {
+    const PATH: &'static str = "/highwater.v1.AuditService/FlushAudit";
+    type Response = FlushAuditResponse;
+}
 /// Generated client implementations.
 pub mod audit_service_client {
     #![allow(
@@ -8312,6 +8782,10 @@ pub struct SetReplicationFactorResponse {
     #[prost(uint32, tag = "1")]
     pub changed_partitions: u32,
 }
+impl crate::Unary for SetReplicationFactorRequest {
+    const PATH: &'static str = "/highwater.v1.ReplicationService/SetReplicationFactor";
+    type Response = SetReplicationFactorResponse;
+}
 /// Requests the share groups that this node coordinates.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareGroupServiceListRequest {}
@@ -8380,6 +8854,18 @@ pub struct ShareGroupServiceUpdateConfigResponse {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+}
+impl crate::Unary for ShareGroupServiceListRequest {
+    const PATH: &'static str = "/highwater.v1.ShareGroupService/List";
+    type Response = ShareGroupServiceListResponse;
+}
+impl crate::Unary for ShareGroupServiceListConfigsRequest {
+    const PATH: &'static str = "/highwater.v1.ShareGroupService/ListConfigs";
+    type Response = ShareGroupServiceListConfigsResponse;
+}
+impl crate::Unary for ShareGroupServiceUpdateConfigRequest {
+    const PATH: &'static str = "/highwater.v1.ShareGroupService/UpdateConfig";
+    type Response = ShareGroupServiceUpdateConfigResponse;
 }
 /// Generated client implementations.
 pub mod share_group_service_client {
@@ -8558,7 +9044,6 @@ pub mod share_group_service_client {
     }
 }
 /// The changes to check.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DryRunRequest {
     /// At least one.
@@ -8570,7 +9055,6 @@ pub struct DryRunRequest {
     pub registers_schemas: bool,
 }
 /// One change. A request's `validate_only`, `if_not_exists` and start position have no effect.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DryRunChange {
     /// Required.
@@ -8583,7 +9067,6 @@ pub struct DryRunChange {
 /// Nested message and enum types in `DryRunChange`.
 pub mod dry_run_change {
     /// Required.
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Request {
         /// TopicService.Create.
@@ -8661,7 +9144,6 @@ pub mod dry_run_change {
     }
 }
 /// The outcome of a dry run.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DryRunResponse {
     /// How many changes were accepted, counted from the first.
@@ -8679,7 +9161,6 @@ pub struct DryRunResponse {
     pub mirrors_schemas: bool,
 }
 /// A change that follows from another, such as the creation of a queue's dead-letter topic.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SideEffect {
     /// The position of the change that causes it, from 0.
@@ -8709,6 +9190,10 @@ pub struct SideEffect {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+}
+impl crate::Unary for DryRunRequest {
+    const PATH: &'static str = "/highwater.v1.DryRunService/Check";
+    type Response = DryRunResponse;
 }
 /// Requests the matching records of one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8743,12 +9228,18 @@ pub struct CheckFilterRequest {
 /// The filter can be used.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckFilterResponse {}
+impl crate::Unary for FilteredFetchRequest {
+    const PATH: &'static str = "/highwater.v1.FilteredConsumerService/Fetch";
+    type Response = FetchResponse;
+}
+impl crate::Unary for CheckFilterRequest {
+    const PATH: &'static str = "/highwater.v1.FilteredConsumerService/Check";
+    type Response = CheckFilterResponse;
+}
 /// Requests the effect of a take-over.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlanRemoteTakeOverRequest {}
 /// The effect of a take-over.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlanRemoteTakeOverResponse {
     /// The store's URL.
@@ -8768,7 +9259,6 @@ pub struct PlanRemoteTakeOverResponse {
     pub delete_after_ms: u64,
 }
 /// The objects of one topic that this cluster does not use.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnusedRemoteObjects {
     /// The topic's name; empty if it is deleted and has no manifest.
@@ -8785,16 +9275,22 @@ pub struct UnusedRemoteObjects {
     pub bytes: u64,
 }
 /// Requests a take-over.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TakeOverRemoteRequest {}
 /// The result of a take-over.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TakeOverRemoteResponse {
     /// Whether this cluster was the owner already.
     #[prost(bool, tag = "1")]
     pub was_owner: bool,
+}
+impl crate::Unary for PlanRemoteTakeOverRequest {
+    const PATH: &'static str = "/highwater.v1.RemoteOwnerService/PlanTakeOver";
+    type Response = PlanRemoteTakeOverResponse;
+}
+impl crate::Unary for TakeOverRemoteRequest {
+    const PATH: &'static str = "/highwater.v1.RemoteOwnerService/TakeOver";
+    type Response = TakeOverRemoteResponse;
 }
 /// Requests one schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8854,6 +9350,14 @@ pub struct ListedSchedule {
     #[prost(message, optional, tag = "2")]
     pub recurring: ::core::option::Option<RecurrenceStatus>,
 }
+impl crate::Unary for GetScheduleRequest {
+    const PATH: &'static str = "/highwater.v1.ScheduleDetailService/Get";
+    type Response = GetScheduleResponse;
+}
+impl crate::Unary for ListSchedulesRequest {
+    const PATH: &'static str = "/highwater.v1.ScheduleDetailService/List";
+    type Response = ListSchedulesResponse;
+}
 /// Requests the end of the rollback window.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FinalizeUpgradeRequest {
@@ -8870,4 +9374,8 @@ pub struct FinalizeUpgradeResponse {
     /// Its feature level after the change.
     #[prost(uint32, tag = "2")]
     pub feature_level: u32,
+}
+impl crate::Unary for FinalizeUpgradeRequest {
+    const PATH: &'static str = "/highwater.v1.UpgradeService/FinalizeUpgrade";
+    type Response = FinalizeUpgradeResponse;
 }

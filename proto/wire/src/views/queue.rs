@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::non_empty;
 use super::record::Text;
-use crate::queue::{QueueCounts, message_state_name};
+use crate::queue::{QueueCounts, message_state_name, state_name};
 use crate::v1;
 
 /// Numbers of messages, which are all `None` if a leader did not respond.
@@ -53,6 +53,42 @@ impl CountsView {
             unexamined: counts.map(|counts| counts.unexamined),
             finished: counts.map(|counts| counts.acknowledged),
             waiting_dead_letters,
+        }
+    }
+}
+
+/// The counts and offsets are null if no leader responded.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
+pub struct QueuePartitionView {
+    pub partition: u32,
+    /// Why it is or is not delivering: flowing, caught up, no workers, ...
+    pub state: &'static str,
+    #[serde(flatten)]
+    pub counts: CountsView,
+    pub leader: Option<u64>,
+    /// Every message below this offset is finished, unless an operator has reopened it.
+    pub ack_floor: Option<i64>,
+    pub high_watermark: Option<i64>,
+    /// The unfinished message that holds back others.
+    pub blocking_offset: Option<i64>,
+    pub delayed_until_ms: Option<i64>,
+    pub oldest_timestamp_ms: Option<i64>,
+}
+
+impl QueuePartitionView {
+    pub fn new(wire: &v1::QueuePartition, counts: CountsView) -> Self {
+        let is_known = wire.state() != v1::QueuePartitionState::LeaderMissing;
+        Self {
+            partition: wire.partition,
+            state: state_name(wire.state()),
+            counts,
+            leader: Some(wire.leader_node_id).filter(|id| *id != 0),
+            ack_floor: is_known.then_some(wire.ack_floor),
+            high_watermark: is_known.then_some(wire.high_watermark),
+            blocking_offset: wire.blocking_offset,
+            delayed_until_ms: wire.delayed_until_ms,
+            oldest_timestamp_ms: wire.oldest_timestamp_ms,
         }
     }
 }

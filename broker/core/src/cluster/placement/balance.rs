@@ -49,8 +49,10 @@ impl Placement<'_> {
             && !state.is_up(self.node.metadata_leader())
         {
             // A plan would take the other nodes for dead, and suggest removing them.
-            let mut response = v1::GetBalanceResponse::default();
-            response.is_on = state.metadata.balance.is_on;
+            let response = v1::GetBalanceResponse {
+                is_on: state.metadata.balance.is_on,
+                ..Default::default()
+            };
             let cause = format!("node {}, which responded, reaches no majority", self.node.id());
             let obstacle =
                 Kind::NoMajority.of_cluster(cause).advise("see 'broker-cli cluster health'");
@@ -146,10 +148,11 @@ impl Placement<'_> {
             }
         }
         let cancelled = self.start_moves(&moves).await?;
-        let mut response = v1::CancelMovesResponse::default();
-        response.cancelled = u32::try_from(cancelled).unwrap_or(u32::MAX);
-        (response.continuing, response.is_on) = (continuing, state.metadata.balance.is_on);
-        Ok(response)
+        Ok(v1::CancelMovesResponse {
+            cancelled: u32::try_from(cancelled).unwrap_or(u32::MAX),
+            continuing,
+            is_on: state.metadata.balance.is_on,
+        })
     }
 
     /// Turns automatic balancing and the replacement of dead nodes on or off.
@@ -187,21 +190,19 @@ impl Placement<'_> {
             .union(&members.outgoing)
             .filter_map(|id| members.nodes.get(id))
             .collect();
-        let conditions = state.nodes.iter().map(|node| {
-            let mut condition = v1::NodeCondition::default();
-            condition.node_id = node.id;
-            condition.is_voter = voters.contains(&node.id);
-            condition.disk_free_bytes = node.disk.map(|disk| disk.free_bytes);
-            condition.disk_capacity_bytes = node.disk.map(|disk| disk.capacity_bytes);
-            condition.is_disk_stalled = node.is_up() && self.node.is_disk_stalled(node.id);
-            condition.drained_until_ms =
-                state.metadata.balance.maintenance_until_ms(node.id, state.now_ms);
-            condition
+        let conditions = state.nodes.iter().map(|node| v1::NodeCondition {
+            node_id: node.id,
+            is_voter: voters.contains(&node.id),
+            disk_free_bytes: node.disk.map(|disk| disk.free_bytes),
+            disk_capacity_bytes: node.disk.map(|disk| disk.capacity_bytes),
+            is_disk_stalled: node.is_up() && self.node.is_disk_stalled(node.id),
+            drained_until_ms: state.metadata.balance.maintenance_until_ms(node.id, state.now_ms),
+            ..Default::default()
         });
-        let replaced = state.metadata.replaced_nodes.keys().map(|node| {
-            let mut condition = v1::NodeCondition::default();
-            (condition.node_id, condition.is_replaced) = (*node, true);
-            condition
+        let replaced = state.metadata.replaced_nodes.keys().map(|node| v1::NodeCondition {
+            node_id: *node,
+            is_replaced: true,
+            ..Default::default()
         });
         let mut conditions: Vec<v1::NodeCondition> = conditions.chain(replaced).collect();
         conditions.sort_by_key(|it| it.node_id);

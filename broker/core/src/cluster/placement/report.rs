@@ -121,17 +121,15 @@ impl ClusterState {
 
     fn progress(&self, partition: &PartitionView, reason: MoveReason) -> Option<v1::MoveProgress> {
         let (topic, number, _) = self.metadata.topics.locate(partition.group)?;
-        let mut progress = v1::MoveProgress::default();
-        progress.planned = Some(v1::PlannedMove {
+        let planned = Some(v1::PlannedMove {
             topic: topic.name.clone(),
             partition: number,
             from_node_ids: partition.replica_nodes().collect(),
             to_node_ids: partition.target_nodes().collect(),
         });
-        progress.set_reason(reason);
-        progress.bytes_left =
+        let bytes_left =
             arriving(partition).map(|node| self.loads.bytes_left(partition.group, node)).sum();
-        progress.waits_for = self.wait_of(partition).map(|it| it.to_string()).unwrap_or_default();
-        Some(progress)
+        let waits_for = self.wait_of(partition).map(|it| it.to_string()).unwrap_or_default();
+        Some(v1::MoveProgress { planned, reason: reason.into(), bytes_left, waits_for })
     }
 }

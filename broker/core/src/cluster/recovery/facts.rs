@@ -90,14 +90,17 @@ pub(super) fn describe(
         Err(why) => response.obstacle = why.to_owned(),
     }
     for (node, plan) in plans.by_node {
-        let mut described = v1::RecoveryPlan::default();
-        (described.node_id, described.end_offset) = (node, plan.end_offset.cast_signed());
-        described.continues_uploads = plan.continuation.is_some();
-        described.warnings = plan.warnings;
-        described.obstacle = plan.obstacle.unwrap_or_default();
-        described.caveat = plan.caveat.unwrap_or_default();
-        described.more_complete_node_ids = plan.more_complete;
-        described.alternative_node_id = plan.alternative.unwrap_or(0);
+        let mut described = v1::RecoveryPlan {
+            node_id: node,
+            end_offset: plan.end_offset.cast_signed(),
+            continues_uploads: plan.continuation.is_some(),
+            warnings: plan.warnings,
+            obstacle: plan.obstacle.unwrap_or_default(),
+            caveat: plan.caveat.unwrap_or_default(),
+            more_complete_node_ids: plan.more_complete,
+            alternative_node_id: plan.alternative.unwrap_or(0),
+            ..Default::default()
+        };
         if let Some(salvage) = plan.salvage {
             described.is_salvage = true;
             (described.lost, described.withheld) = (salvage.lost, salvage.withheld);

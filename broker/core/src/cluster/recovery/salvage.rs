@@ -137,8 +137,7 @@ mod tests {
             plan.warnings
         };
         assert_eq!(warnings(vec![]), ["rewrites the damaged replica, and loses no event"]);
-        let mut gap = LostOffsets::default();
-        (gap.start, gap.end) = (4, 5);
+        let gap = LostOffsets { start: 4, end: 5 };
         assert_eq!(
             warnings(vec![gap]),
             [

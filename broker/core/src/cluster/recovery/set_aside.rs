@@ -213,8 +213,7 @@ fn describe(
     let copy = node.engine().retired_copy(group_id, &directory);
     let unknown = ReplicaState { group_id, ..ReplicaState::default() };
     let state = copy.as_ref().map_or(&unknown, |copy| &copy.state);
-    let mut described = v1::SetAsideCopy::default();
-    (described.node_id, described.directory) = (node.id(), directory);
+    let mut described = v1::SetAsideCopy { node_id: node.id(), directory, ..Default::default() };
     (described.topic, described.topic_id, described.partition) = match partition_of(metadata, state)
     {
         Some((known, partition)) => (known.name.clone(), known.id.clone(), partition),

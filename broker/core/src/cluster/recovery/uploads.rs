@@ -217,8 +217,10 @@ async fn unknown_in_topic(
     let Some(&first) = partitions.first() else { return Ok(None) };
     let directory = partition_directory(cluster_id, &topic_id, first);
     let newest = StoredPartition::read(store, &directory).await?.histories.into_iter().next();
-    let mut unknown = v1::UnknownUploads::default();
-    unknown.topic = newest.map(|history| history.manifest.topic).unwrap_or_default();
-    (unknown.topic_id, unknown.partitions) = (topic_id, partitions);
+    let unknown = v1::UnknownUploads {
+        topic: newest.map(|history| history.manifest.topic).unwrap_or_default(),
+        topic_id,
+        partitions,
+    };
     Ok(Some(unknown))
 }

@@ -33,30 +33,18 @@ pub struct Setting {
 /// precede a batch's contents.
 const KAFKA_BATCH_BYTES_DEFAULT: &str = "1048588";
 
-/// Topic settings, each with the broker setting from which Kafka takes its default.
+/// Kafka-only settings, each with the broker setting from which Kafka takes its default.
 const BROKER_NAMES: &[(&str, &str)] = &[
-    ("cleanup.policy", "log.cleanup.policy"),
     ("compression.gzip.level", "compression.gzip.level"),
     ("compression.lz4.level", "compression.lz4.level"),
-    ("compression.type", "compression.type"),
     ("compression.zstd.level", "compression.zstd.level"),
-    ("delete.retention.ms", "log.cleaner.delete.retention.ms"),
     ("file.delete.delay.ms", "log.segment.delete.delay.ms"),
     ("flush.messages", "log.flush.interval.messages"),
     ("index.interval.bytes", "log.index.interval.bytes"),
     ("local.retention.bytes", "log.local.retention.bytes"),
     ("local.retention.ms", "log.local.retention.ms"),
-    ("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms"),
-    ("max.message.bytes", "message.max.bytes"),
-    ("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms"),
-    ("message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms"),
-    ("message.timestamp.type", "log.message.timestamp.type"),
-    ("min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio"),
-    ("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms"),
     ("min.insync.replicas", "min.insync.replicas"),
     ("preallocate", "log.preallocate"),
-    ("retention.bytes", "log.retention.bytes"),
-    ("segment.bytes", "log.segment.bytes"),
     ("segment.index.bytes", "log.index.size.max.bytes"),
     ("unclean.leader.election.enable", "unclean.leader.election.enable"),
 ];
@@ -74,17 +62,17 @@ pub fn settings(config: &BTreeMap<String, String>, replicas: u32) -> Vec<Setting
             SCHEMA_VALIDATION => None,
             _ => Some(it.default_value),
         };
-        (it.name, &it.kind, default_value, it.description)
+        (it.name, &it.kind, default_value, it.description, it.broker_name)
     });
     let kafka_only = kafka::KEYS.iter().map(|it| {
         let by_replicas = (it.name == kafka::MIN_INSYNC_REPLICAS).then_some(majority.as_str());
-        (it.name, &it.kind, it.default_value.or(by_replicas), it.description)
+        let broker_name = BROKER_NAMES.iter().find(|(key, _)| *key == it.name).map(|(_, it)| *it);
+        (it.name, &it.kind, it.default_value.or(by_replicas), it.description, broker_name)
     });
     let mut all = Vec::new();
-    for (name, kind, default_value, description) in own.chain(kafka_only) {
+    for (name, kind, default_value, description, broker_name) in own.chain(kafka_only) {
         let set = config.get(name).map(String::as_str);
         let Some(value) = set.or(default_value) else { continue };
-        let broker_name = BROKER_NAMES.iter().find(|(key, _)| *key == name).map(|(_, it)| *it);
         all.push(Setting {
             name: name.to_owned(),
             value: kind.kafka_spelling(name, value),

@@ -85,8 +85,7 @@ fn add_offsets(ranges: &mut Vec<LostOffsets>, offsets: Range<u64>) {
         _ if start >= end => {}
         Some(last) if last.end == start => last.end = end,
         _ => {
-            let mut range = LostOffsets::default();
-            (range.start, range.end) = (start, end);
+            let range = LostOffsets { start, end };
             ranges.push(range);
         }
     }

@@ -73,10 +73,9 @@ impl Tiering {
             let directory = topic_directory(&view.cluster_id, &id);
             let unused = shared.count_topic(&directory, &used).await?;
             if unused.events > 0 || unused.bytes > 0 {
-                let mut row = v1::UnusedRemoteObjects::default();
-                row.topic = if name.is_empty() { unused.topic } else { name };
-                (row.topic_id, row.events, row.bytes) = (id, unused.events, unused.bytes);
-                plan.unused.push(row);
+                let topic = if name.is_empty() { unused.topic } else { name };
+                let (events, bytes) = (unused.events, unused.bytes);
+                plan.unused.push(v1::UnusedRemoteObjects { topic, topic_id: id, events, bytes });
             }
         }
         Ok(plan)

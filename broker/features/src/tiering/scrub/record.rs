@@ -146,10 +146,14 @@ impl Completed {
         } else if self.ranges.len() == RANGES_MAX {
             self.unlisted_objects += 1;
         } else {
-            let mut range = v1::RemoteDamage::default();
-            (range.start_offset, range.end_offset, range.objects) = (start, end, 1);
-            (range.cause, range.key) = (cause.name().to_owned(), directory.key(name, kind));
-            range.is_manifest = kind == Kind::Manifest;
+            let range = v1::RemoteDamage {
+                start_offset: start,
+                end_offset: end,
+                objects: 1,
+                cause: cause.name().to_owned(),
+                key: directory.key(name, kind),
+                is_manifest: kind == Kind::Manifest,
+            };
             self.ranges.push(range);
         }
     }

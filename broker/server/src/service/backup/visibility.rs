@@ -56,11 +56,15 @@ impl BackupService {
         });
         topic_names.extend(patterns);
 
-        let mut response = v1::CheckVisibilityResponse::default();
-        response.hides_topics =
-            topic_names.iter().any(|name| is_hidden(Operation::DESCRIBE, Resource::Topic(name)));
-        response.hides_topic_settings =
-            topic_names.iter().any(|name| !self.authorizer.may_see_config(principal, name));
+        let mut response = v1::CheckVisibilityResponse {
+            hides_topics: topic_names
+                .iter()
+                .any(|name| is_hidden(Operation::DESCRIBE, Resource::Topic(name))),
+            hides_topic_settings: topic_names
+                .iter()
+                .any(|name| !self.authorizer.may_see_config(principal, name)),
+            ..Default::default()
+        };
         response.hides_groups = names_of(Resource::Group(ANY)).into_iter().any(|name| {
             let (group, settings) = (Resource::Group(name), Operation::DESCRIBE_CONFIGS);
             let has_deny_rule = matches!(decide(&access, principal, settings, group), Err(Some(_)));

@@ -65,10 +65,14 @@ impl Run {
         if before == after {
             return;
         }
-        let mut effect = v1::SideEffect::default();
-        (effect.change_index, effect.resource) = (self.accepted, resource.to_owned());
-        effect.name = name.to_owned();
-        (effect.is_created, effect.is_deleted) = (before.is_none(), after.is_none());
+        let mut effect = v1::SideEffect {
+            change_index: self.accepted,
+            resource: resource.to_owned(),
+            name: name.to_owned(),
+            is_created: before.is_none(),
+            is_deleted: after.is_none(),
+            ..Default::default()
+        };
         let before = before.unwrap_or_default();
         effect.after = after.unwrap_or_default();
         effect.after.retain(|key, value| before.get(key) != Some(&*value));
@@ -132,9 +136,12 @@ impl DryRunService {
             run.state.check_open_files(&self.node)?;
         }
         run.side_effects.retain(|effect| effect.change_index < run.accepted);
-        let mut response = v1::DryRunResponse::default();
-        (response.accepted, response.side_effects) = (run.accepted, run.side_effects);
-        response.mirrors_schemas = run.state.shared_view().mirrors.schema_mirror().is_some();
+        let response = v1::DryRunResponse {
+            accepted: run.accepted,
+            side_effects: run.side_effects,
+            mirrors_schemas: run.state.shared_view().mirrors.schema_mirror().is_some(),
+            ..Default::default()
+        };
         Ok((response, rejection))
     }
 

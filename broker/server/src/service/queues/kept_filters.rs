@@ -104,9 +104,9 @@ impl QueueService {
         request: v1::ListKeptFiltersRequest,
     ) -> Result<v1::ListKeptFiltersResponse, CallError> {
         self.authorizer.authorize(principal, Right::See, Resource::Queue(&request.queue))?;
-        let mut response = v1::ListKeptFiltersResponse::default();
-        response.filters = self.latest_queue(&request.queue, 0).await?.kept_filters.to_wire();
-        Ok(response)
+        Ok(v1::ListKeptFiltersResponse {
+            filters: self.latest_queue(&request.queue, 0).await?.kept_filters.to_wire(),
+        })
     }
 
     pub(crate) async fn set_kept_filters(

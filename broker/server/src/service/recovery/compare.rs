@@ -44,8 +44,8 @@ impl RecoveryService {
         // have not agreed.
         let mut doubtful = Vec::new();
         'pages: while let Some(offset) = next {
-            let mut request = v1::ReadSetAsideRequest::default();
-            (request.node_id, request.offset) = (copy.node_id, offset);
+            let mut request =
+                v1::ReadSetAsideRequest { node_id: copy.node_id, offset, ..Default::default() };
             request.directory.clone_from(&copy.directory);
             let page = SetAsideCopies(&self.node).read(request).await?;
             next = page.next_offset;

@@ -63,10 +63,10 @@ impl RemoteService {
             self.call_each(&writers, &delete, limit + RESPONSE_TIMEOUT),
             self.scrub_nodes(scrubbers, limit, &mut report)
         );
-        let mut response = v1::RemoteScrubServiceCheckResponse::default();
-        (response.nodes, response.warnings) =
-            (report.nodes.into_values().collect(), report.warnings);
-        Ok(response)
+        Ok(v1::RemoteScrubServiceCheckResponse {
+            nodes: report.nodes.into_values().collect(),
+            warnings: report.warnings,
+        })
     }
 
     /// Makes each node test its store. Returns those that have left a probe there.

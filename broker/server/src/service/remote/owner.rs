@@ -25,8 +25,8 @@ impl RemoteService {
     ) -> Result<v1::TakeOverRemoteResponse, BrokerError> {
         let node = self.authorizer.authorize_on_cluster(principal).await?;
         let url = self.status_for_take_over().await?.url;
-        let mut response = v1::TakeOverRemoteResponse::default();
-        response.was_owner = self.tiering.take_over(&node).await?;
+        let response =
+            v1::TakeOverRemoteResponse { was_owner: self.tiering.take_over(&node).await? };
         if !response.was_owner {
             tracing::warn!(user = principal.name(), url, "took over the objects in the store");
             let change = format!("took over the objects in {url}");

@@ -12,7 +12,7 @@ use futures::FutureExt;
 use highwater_wire::queue::{QueueCounts, state_name};
 use highwater_wire::v1;
 use highwater_wire::v1::loss_service_preview_request::Change;
-use highwater_wire::views::queue::{CountsView, QueueWorkerView};
+use highwater_wire::views::queue::{CountsView, QueuePartitionView, QueueWorkerView};
 use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -119,19 +119,6 @@ struct QueueCountsView {
     counts: CountsView,
 }
 
-/// The counts are null if no leader responded.
-#[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-struct QueuePartitionView {
-    partition: u32,
-    #[serde(flatten)]
-    counts: QueueCountsView,
-    /// The unfinished message that holds back others.
-    blocking_offset: Option<i64>,
-    delayed_until_ms: Option<i64>,
-    oldest_timestamp_ms: Option<i64>,
-}
-
 impl From<Option<v1::Queue>> for DefinitionView {
     fn from(queue: Option<v1::Queue>) -> Self {
         let v1::Queue { name, topic, is_topic_deleted, settings, .. } = queue.unwrap_or_default();
@@ -168,16 +155,13 @@ impl From<v1::QueueStatus> for QueueDefinitionView {
     }
 }
 
-impl From<(&v1::QueuePartition, v1::QueueOutcomes)> for QueuePartitionView {
-    fn from((partition, outcomes): (&v1::QueuePartition, v1::QueueOutcomes)) -> Self {
-        Self {
-            partition: partition.partition,
-            counts: QueueCountsView::new(partition.state(), partition.counts, Some(outcomes)),
-            blocking_offset: partition.blocking_offset,
-            delayed_until_ms: partition.delayed_until_ms,
-            oldest_timestamp_ms: partition.oldest_timestamp_ms,
-        }
-    }
+fn partition_view(
+    (wire, outcomes): (&v1::QueuePartition, v1::QueueOutcomes),
+) -> QueuePartitionView {
+    QueuePartitionView::new(
+        wire,
+        QueueCountsView::new(wire.state(), wire.counts, Some(outcomes)).counts,
+    )
 }
 
 pub(super) async fn list(
@@ -223,7 +207,7 @@ pub(super) async fn describe(
     let view = QueueView {
         definition,
         totals: QueueCountsView::totals(&status.summary.unwrap_or_default(), status.outcomes),
-        partitions: partitions.iter().zip(described.outcomes).map(Into::into).collect(),
+        partitions: partitions.iter().zip(described.outcomes).map(partition_view).collect(),
         held_by: holds.iter().map(Into::into).collect(),
         workers: workers.into_iter().map(worker).collect(),
     };
@@ -274,8 +258,10 @@ pub(super) async fn change(
     let (set, unset) = (settings(&body.settings)?, null_keys(&body.settings));
     let request = v1::QueueServiceUpdateRequest { name, set, unset, validate_only: false };
     let (principal, change) = (&caller.principal, queue_change(&request, discards_waiting));
-    let mut with_decision = v1::QueueFilterServiceUpdateRequest::default();
-    (with_decision.update, with_decision.discard_waiting) = (Some(request), discards_waiting);
+    let with_decision = v1::QueueFilterServiceUpdateRequest {
+        update: Some(request),
+        discard_waiting: discards_waiting,
+    };
     let update = web.service.queues().update_filter(principal, with_decision).boxed();
     let (updated, warnings) = with_consent(&web, principal, &parameters, change, update).await?;
     Ok(Json(DefinitionView { warnings, ..DefinitionView::from(updated.queue) }).into_response())

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use highwater_client::LARGE_RECORD_BYTES_MAX;
+use highwater_client::inspection::RESTORE_MARKER_BASE;
 
 use super::partition::Contents;
 use super::select::SelectedTopic;
@@ -34,10 +35,6 @@ pub(super) const EVENT_LIMITS: [&str; 4] = [
 ];
 const IN_SYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// A marker is stored as `min.compaction.lag.ms`: this base (285 million years) plus a 32-bit
-/// fingerprint.
-const MARKER_BASE: u64 = 9_000_000_000_000_000_000;
-
 /// Identifies a restore by the data that it writes and the names that it writes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Marker(u32);
@@ -59,7 +56,7 @@ impl Marker {
     /// Returns the marker of the unfinished restore that created a topic, if any.
     pub(super) fn from_config(config: &Config) -> Option<Self> {
         let lag: u64 = config.get(COMPACTION_LAG)?.parse().ok()?;
-        u32::try_from(lag.checked_sub(MARKER_BASE)?).ok().map(Self)
+        u32::try_from(lag.checked_sub(RESTORE_MARKER_BASE)?).ok().map(Self)
     }
 }
 
@@ -69,7 +66,7 @@ pub(super) fn while_restoring(config: &Config, marker: Marker) -> Config {
     let mut set = |key: &str, value: &str| config.insert(key.to_owned(), value.to_owned());
     set(RETENTION_MS, UNLIMITED);
     set(RETENTION_BYTES, UNLIMITED);
-    set(COMPACTION_LAG, &(MARKER_BASE + u64::from(marker.0)).to_string());
+    set(COMPACTION_LAG, &(RESTORE_MARKER_BASE + u64::from(marker.0)).to_string());
     // The maximum lag may not be below the minimum.
     config.remove(MAX_COMPACTION_LAG);
     // A schedule may be older than the setting, or its schema may not be restored.

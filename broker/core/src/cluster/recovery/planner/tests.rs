@@ -30,8 +30,7 @@ fn parse_holding(node_id: NodeId, text: &str) -> Holding {
             "conflict" => (history.conflict_offset, copy.is_set_aside) = (value.parse().ok(), true),
             "damaged" => {
                 let (start, end) = value.split_once("..").unwrap();
-                let mut gap = LostOffsets::default();
-                (gap.start, gap.end) = (start.parse().unwrap(), end.parse().unwrap());
+                let gap = LostOffsets { start: start.parse().unwrap(), end: end.parse().unwrap() };
                 history.salvage = Some(SalvageSurvey { damaged: vec![gap], ..Default::default() });
                 copy.damage = "damaged".to_owned();
             }

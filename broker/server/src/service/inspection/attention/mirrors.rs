@@ -104,8 +104,11 @@ mod tests {
     fn kinds_with(mirror: &v1::Mirror, found: &[&str]) -> Vec<Kind> {
         let mut verification = v1::MirrorVerification::default();
         for kind in found {
-            let mut finding = v1::MirrorFinding::default();
-            (finding.kind, finding.count) = ((*kind).to_owned(), Some(3));
+            let finding = v1::MirrorFinding {
+                kind: (*kind).to_owned(),
+                count: Some(3),
+                ..Default::default()
+            };
             verification.findings.push(finding);
         }
         findings(mirror, &verification).iter().map(|it| it.kind).collect()

@@ -97,6 +97,5 @@ fn can_destroy(change: &Change) -> bool {
         }
         Change::SeekQueue(request) => is_forward(request.position),
         Change::ResetOffsets(request) => !request.dry_run && is_forward(request.to),
-        _ => false,
     }
 }

@@ -298,9 +298,10 @@ async fn ask_or_save(
         let task = frame::task(web, caller, &request.name, "Save the settings?", question);
         return Ok(task.into_response());
     }
-    let mut update = v1::QueueFilterServiceUpdateRequest::default();
-    update.update = Some(request);
-    update.discard_waiting = choice == Some(DISCARD);
+    let update = v1::QueueFilterServiceUpdateRequest {
+        update: Some(request),
+        discard_waiting: choice == Some(DISCARD),
+    };
     web.service.queues().update_filter(principal, update).await?;
     Ok(redirect(&format!("{page}?done=saved")))
 }

@@ -28,39 +28,8 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
 /// A heading of the form, with its keys and their labels.
-type Section = (&'static str, &'static [(&'static str, &'static str)]);
+type Section = (&'static str, Vec<(&'static str, &'static str)>);
 
-const SECTIONS: [Section; 4] = [
-    (
-        "Retention",
-        &[
-            ("cleanup.policy", "Old events"),
-            ("retention.ms", "Keep events for"),
-            ("retention.bytes", "Size of each partition"),
-        ],
-    ),
-    (
-        "Events",
-        &[
-            ("max.message.bytes", "Largest event"),
-            ("compression.type", "Compression"),
-            ("schema.validation", "Schema validation"),
-            ("message.timestamp.type", "Timestamps"),
-            ("message.timestamp.before.max.ms", "Oldest timestamp accepted"),
-            ("message.timestamp.after.max.ms", "Furthest future timestamp accepted"),
-        ],
-    ),
-    (
-        "Compaction",
-        &[
-            ("min.compaction.lag.ms", "Compact no sooner than"),
-            ("max.compaction.lag.ms", "Compact no later than"),
-            ("min.cleanable.dirty.ratio", "Uncompacted share"),
-            ("delete.retention.ms", "Keep tombstones for"),
-        ],
-    ),
-    ("Segments", &[("segment.bytes", "Segment size"), ("segment.ms", "Segment age")]),
-];
 /// The section for a node that has an object store. A mirrored topic has only this one.
 const TIERING: &[(&str, &str)] = &[
     ("remote.storage.enable", "Move old events to the store"),
@@ -131,10 +100,13 @@ pub(in crate::web) async fn show(
 
 fn render(page: &TopicPage<'_>, notice: Html, form: &Form<'_>) -> Response {
     let (topic, set) = (page.name(), &page.view.config);
-    let sections: &[Section] = if page.mirror.is_none() { &SECTIONS } else { &[] };
+    let sections =
+        TOPIC_KEYS.chunk_by(|a, b| a.section == b.section).filter(|_| page.mirror.is_none());
+    let sections =
+        sections.map(|keys| (keys[0].section, keys.iter().map(|it| (it.name, it.label)).collect()));
     let has_store = page.web.service.config.remote.is_configured();
-    let tiering = has_store.then_some(("Tiered storage", TIERING));
-    let sections: Vec<Section> = sections.iter().copied().chain(tiering).collect();
+    let tiering = has_store.then(|| ("Tiered storage", TIERING.to_vec()));
+    let sections: Vec<Section> = sections.chain(tiering).collect();
     let mut others = if page.mirror.is_none() { set.clone() } else { topic_config::complete(set) };
     others.retain(|name, _| keys_of(&sections).all(|key| key != name));
     let content = html! {
@@ -172,7 +144,7 @@ fn settings_table<'a>(settings: impl Iterator<Item = (&'a String, &'a String)>) 
 }
 
 fn keys_of(sections: &[Section]) -> impl Iterator<Item = &'static str> {
-    sections.iter().flat_map(|(_, labels)| *labels).map(|(key, _)| *key)
+    sections.iter().flat_map(|(_, labels)| labels).map(|(key, _)| *key)
 }
 
 fn settings_form(
@@ -189,7 +161,7 @@ fn settings_form(
     html! {
         form.settings method="post" action=(Tab::SETTINGS.path(topic)) {
             p.none { "Write durations and sizes with a unit, such as 12h, 30d or 10GiB, or write 'unlimited'. An empty field has the default value." }
-            @for (heading, labels) in sections.iter().copied() {
+            @for (heading, labels) in sections {
                 fieldset.card {
                     legend { (heading) }
                     @for (name, label) in labels {
@@ -401,11 +373,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn form_has_every_key_and_reads_back_each_default() {
-        let mut listed: Vec<_> =
-            SECTIONS.iter().flat_map(|(_, keys)| *keys).map(|(key, _)| *key).collect();
-        listed.sort_unstable();
-        assert!(listed.into_iter().eq(TOPIC_KEYS.iter().map(|key| key.name)));
+    fn form_reads_back_each_default() {
         for TopicKey { name, default_value, .. } in TOPIC_KEYS {
             assert_eq!(stored(name, name, &display(name, default_value)).unwrap(), *default_value);
         }

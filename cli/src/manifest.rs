@@ -207,14 +207,13 @@ pub(crate) struct Setting(pub(crate) Option<String>);
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct RightText(pub(crate) Right);
 
-/// Deserializes a map, treating a null map as empty and a null entry as the default.
+/// Deserializes a map, treating a null entry as the default.
 fn entries<'de, D, T>(deserializer: D) -> Result<BTreeMap<String, T>, D::Error>
 where
     D: Deserializer<'de>,
     T: Default + Deserialize<'de>,
 {
-    let entries = Option::<BTreeMap<String, Option<T>>>::deserialize(deserializer)?;
-    let entries = entries.unwrap_or_default().into_iter();
+    let entries = BTreeMap::<String, Option<T>>::deserialize(deserializer)?.into_iter();
     Ok(entries.map(|(name, entry)| (name, entry.unwrap_or_default())).collect())
 }
 

@@ -130,15 +130,20 @@ impl Client {
 
         let announced =
             usize::try_from(response.content_length().unwrap_or(0)).unwrap_or(usize::MAX);
+        // An error's status and headers matter more than its body.
+        let too_large = |response: reqwest::Response| match response.status().is_success() {
+            true => Err(Error::TooLarge(bytes_max)),
+            false => Ok(Response::from(response).map(|_| Bytes::new())),
+        };
         if announced > bytes_max {
-            return Err(Error::TooLarge(bytes_max));
+            return too_large(response);
         }
         // Collecting the parts first would need twice the memory.
         let mut bytes = Vec::with_capacity(announced);
         while let Some(part) = response.chunk().await? {
             on_progress();
             if part.len() > bytes_max - bytes.len() {
-                return Err(Error::TooLarge(bytes_max));
+                return too_large(response);
             }
             bytes.extend_from_slice(&part);
         }

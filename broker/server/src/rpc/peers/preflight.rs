@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::join_all;
+use highwater_wire::feature_level;
 use highwater_wire::internal::NodeImage;
 
 use super::dial::Dialer;
@@ -69,6 +70,10 @@ impl<'a> Preflight<'a> {
 
     /// Fails if another node runs a version that this one cannot run beside.
     pub(crate) fn check_versions(&self) -> Result<(), StartError> {
+        // A migrated cluster rejects such a node, which must not keep the others from starting.
+        if self.reports().any(|report| report.cluster_level >= Some(feature_level::MIN)) {
+            return Ok(());
+        }
         let mut reports = self.peers().filter_map(|(_, outcome)| outcome.as_ref().ok());
         let checked = reports.try_for_each(|report| check_version(&report.member));
         checked.map_err(|why| StartError::Config { key: "version", why })

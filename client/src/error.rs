@@ -531,7 +531,7 @@ impl SendError {
     }
 
     /// If the broker has rejected a batch because of one event, returns that event's
-    /// [`Ticket::index_in_batch`](crate::Ticket::index_in_batch). Brokers before 0.6.0 do not report it.
+    /// [`Ticket::index_in_batch`](crate::Ticket::index_in_batch).
     pub fn rejected_index(&self) -> Option<u32> {
         self.refusal()?.metadata.get("record_index")?.parse().ok()
     }

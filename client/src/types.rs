@@ -99,7 +99,7 @@ pub struct TopicListing {
 pub struct TopicPlan {
     /// The topic after the change.
     pub topic: TopicListing,
-    /// The records that the change would delete; `None` if the broker is too old to count them.
+    /// The records that the change would delete; `None` for a new topic.
     pub deletion: Option<Deletion>,
 }
 

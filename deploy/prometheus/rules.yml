@@ -187,8 +187,7 @@ groups:
       - alert: HighwaterNoSpareReplica
         # Partitions that have lost a replica and would lose their quorum with one more. Fully replicated
         # partitions with only one or two replicas do not fire.
-        # Older versions lack the first series.
-        expr: sum by (job) (highwater_partitions_without_spare) > 0 or count by (job) (highwater_partition_in_sync_replicas < highwater_partition_replicas and highwater_partition_in_sync_replicas <= floor(highwater_partition_replicas / 2) + 1)
+        expr: sum by (job) (highwater_partitions_without_spare) > 0
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -549,17 +549,11 @@ tests:
               summary: "n1 restarted 4 times in the last 30 minutes"
               action: "the last log line before each start shows why the node exited"
 
-  - name: one more failure would stop writes; restarts and partitions that never had a spare replica do not fire
+  - name: one more failure would stop writes; restarts do not fire
     interval: 1m
     input_series:
-      - {series: 'highwater_partition_replicas{job="highwater",instance="n1",topic="orders",partition="0"}', values: '3x40'}
-      - {series: 'highwater_partition_in_sync_replicas{job="highwater",instance="n1",topic="orders",partition="0"}', values: '3 2x39'}
-      - {series: 'highwater_partition_replicas{job="highwater",instance="n1",topic="orders",partition="1"}', values: '5x40'}
-      - {series: 'highwater_partition_in_sync_replicas{job="highwater",instance="n1",topic="orders",partition="1"}', values: '5 4x39'}
-      - {series: 'highwater_partition_replicas{job="highwater",instance="n1",topic="notes",partition="0"}', values: '1x40'}
-      - {series: 'highwater_partition_in_sync_replicas{job="highwater",instance="n1",topic="notes",partition="0"}', values: '1x40'}
-      - {series: 'highwater_partition_replicas{job="highwater-b",instance="m1",topic="orders",partition="0"}', values: '3x40'}
-      - {series: 'highwater_partition_in_sync_replicas{job="highwater-b",instance="m1",topic="orders",partition="0"}', values: '3 2x5 3x34'}
+      - {series: 'highwater_partitions_without_spare{job="highwater",instance="n1"}', values: '0 1x39'}
+      - {series: 'highwater_partitions_without_spare{job="highwater-b",instance="m1"}', values: '0 1x5 0x34'}
     alert_rule_test:
       - {eval_time: 8m, alertname: HighwaterNoSpareReplica, exp_alerts: []}
       - eval_time: 15m

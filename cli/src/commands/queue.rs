@@ -141,8 +141,7 @@ pub(super) async fn definitions(session: &Session, admin: &Admin) -> Result<Vec<
     session.with_timeout("listing queues", admin.queue_definitions()).await
 }
 
-/// Returns the configurations of the share groups that the caller may see, by group; none if the
-/// cluster is too old to have any.
+/// Returns the configurations of the share groups that the caller may see, by group.
 pub(super) async fn share_group_configs(
     session: &Session,
     admin: &Admin,

@@ -286,56 +286,6 @@ def test_worker_reports_whether_it_is_busy(broker, client, name):
     assert [busy for busy, _ in groupby(polls)] == [None, "true", None]
 
 
-@pytest.fixture
-def old_broker(monkeypatch):
-    """Makes the broker treat every worker as idle, as those before 0.6.0 do."""
-    monkeypatch.setattr(_requests, "_BUSY", ())
-
-
-@contextmanager
-def suspect_beside_a_job(broker, client, name):
-    """Runs a worker that gets a suspect during the job "first", which lasts until `proceed`."""
-    declare_queue_with_suspect(broker, client, name)
-    # The test holds the suspect until the other job runs.
-    request = pb.QueueServiceReceiveRequest(queue=name)
-    (suspect,) = until(lambda: client._transport.call(_requests._RECEIVE, request).messages)
-    worker, started, proceed = hw.Worker(client, name), Queue(), threading.Event()
-
-    @worker.otherwise
-    def handle(job):
-        started.put((job.value, job.delivery_count))
-        if job.value == b"first":
-            proceed.wait(TIMEOUT_S)
-
-    with running(worker):
-        client.publish(name, "first")
-        assert started.get(timeout=TIMEOUT_S) == (b"first", 1)
-        settle = pb.QueueServiceAcknowledgeRequest(queue=name, queue_id=worker._requests.queue.id)
-        settle.settlements.add(action=pb.SETTLE_ACTION_RELEASE, receipts=[suspect.receipt])
-        assert not client._transport.call(_requests._SETTLE, settle).failures
-        until(lambda: worker._session._suspect)
-        client.publish(name, "next")
-        yield partial(started.get, timeout=TIMEOUT_S), proceed
-
-
-def test_crashing_job_waits_for_a_slow_job(broker, client, name, old_broker):
-    with suspect_beside_a_job(broker, client, name) as (next_started, proceed):
-        # Longer than an ordinary job waits for a slot.
-        time.sleep(_session._WAITING_S_MAX + 0.3)
-        proceed.set()
-        assert [next_started(), next_started()] == [(b"suspect", 3), (b"next", 1)]
-
-
-def test_hung_job_makes_the_worker_release_a_suspect(broker, client, name, old_broker, monkeypatch):
-    release = _session._RELEASE_SUSPECT._replace(delay_ms=100)
-    monkeypatch.setattr(_session, "_RELEASE_SUSPECT", release)
-    with suspect_beside_a_job(broker, client, name) as (next_started, proceed):
-        monkeypatch.setattr(_session, "_SUSPECT_WINDOW_S_MAX", 0.1)
-        assert next_started() == (b"next", 1)
-        proceed.set()
-        assert next_started() == (b"suspect", 3)
-
-
 def test_handler_can_be_annotated_with_a_name_for_type_checkers(client, name):
     client.declare_queue(name, name)
     client.publish(name, "")

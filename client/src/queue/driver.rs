@@ -36,8 +36,6 @@ const PIPELINED_REQUESTS_MAX: usize = 16;
 const DEFERRED_ACKS_MAX: usize = 64;
 /// With a lower `unacked_max`, deferred acknowledgements could hold deliveries back.
 const UNACKED_MAX_TO_DEFER: u32 = 1_000;
-/// How long pulls pause so that the consumer becomes idle for a message that must run alone.
-const DRAIN_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for the brokers to end the streams, once everything is settled.
 const STREAM_END_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -82,17 +80,6 @@ pub(super) enum Item {
     End,
 }
 
-/// Why pulls pause until the consumer is idle. A message that two lost workers held runs alone, so
-/// that it cannot use up the deliveries of others. Each pause has a deadline, because any handler
-/// can hang.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Drain {
-    /// Such a message waits for an idle worker. Only brokers before 0.6.0 ask for this.
-    Waiting(Instant),
-    /// The consumer holds such a message.
-    Alone(Instant),
-}
-
 /// The state of a consumer's task.
 pub(super) struct Driver {
     client: Client,
@@ -110,7 +97,9 @@ pub(super) struct Driver {
     accepted: Option<Reply>,
     /// The deadline and the caller of `close`.
     closing: Option<(Instant, Reply)>,
-    drain: Option<Drain>,
+    /// Until when pulls pause for a message that two lost workers held. It runs alone, so that it
+    /// cannot use up the deliveries of others. The pause has a deadline, because it can hang.
+    alone_until: Option<Instant>,
     /// Since when a partition has had no stream, or since that was last reported.
     unserved_since: Option<Instant>,
     last_error: Option<Refusal>,
@@ -149,7 +138,7 @@ impl Driver {
             items: Some(items),
             accepted: Some(accepted),
             closing: None,
-            drain: None,
+            alone_until: None,
             unserved_since: None,
             last_error: None,
             next_tick: client.shared.env.now(),
@@ -267,9 +256,6 @@ impl Driver {
                 link.is_ready |= count >= pull.count || delivery.must_drain;
                 link.is_ready |= count > 0 && self.settings.stops_when_empty;
                 link.is_flowing = count > 0 && !self.settings.stops_when_empty;
-                if delivery.must_drain && count == 0 {
-                    link.turn = 0;
-                }
                 self.on_delivery(stream, delivery, pull.sent_at, now);
             }
             Ok(Response::Settled(settled)) => {
@@ -279,7 +265,7 @@ impl Driver {
                     self.last_error = Some(refusal);
                     self.refresher.request_refresh();
                 }
-                self.end_drain(now);
+                self.end_isolation(now);
             }
             Err(refusal) => return self.on_stream_ended(stream, refusal, now),
         }
@@ -315,10 +301,6 @@ impl Driver {
             let (lock, _) = self.locks.insert(receipt, duration, stream, pulled_at);
             self.report_loss(reset, lock, now);
         }
-        let drain = match delivery.messages.is_empty() {
-            true => Drain::Waiting(now + DRAIN_MAX),
-            false => Drain::Alone(now + isolation_window(duration)),
-        };
         for v1::QueueMessage { receipt, record, delivery_count } in delivery.messages {
             let Some((receipt, record)) = receipt.zip(record) else { continue };
             // The capacity may have shrunk, or gone to another node, since the pull was sent.
@@ -333,7 +315,7 @@ impl Driver {
             }
         }
         if delivery.must_drain {
-            self.drain = self.drain.max(Some(drain));
+            self.alone_until = self.alone_until.max(Some(now + isolation_window(duration)));
         }
         self.next_tick = self.next_tick.min(now + TICK);
     }
@@ -355,17 +337,15 @@ impl Driver {
     /// Returns how many more messages the application can take now.
     fn capacity(&self) -> usize {
         let Settings { in_flight_max, remaining, .. } = self.settings;
-        if self.items.is_none() || matches!(self.drain, Some(Drain::Alone(_))) {
+        if self.items.is_none() || self.alone_until.is_some() {
             return 0;
         }
         let remaining = remaining.and_then(|count| usize::try_from(count).ok());
         in_flight_max.saturating_sub(self.locks.held()).min(remaining.unwrap_or(usize::MAX))
     }
 
-    fn end_drain(&mut self, now: Instant) {
-        self.drain.take_if(|(Drain::Waiting(until) | Drain::Alone(until))| {
-            *until <= now || self.locks.are_all_lost()
-        });
+    fn end_isolation(&mut self, now: Instant) {
+        self.alone_until.take_if(|until| *until <= now || self.locks.are_all_lost());
     }
 
     /// Returns whether all unsent actions can wait for the next tick.
@@ -373,7 +353,7 @@ impl Driver {
         let is_running = self.items.is_some() && !self.settings.stops_when_empty;
         self.may_defer_acks
             && is_running
-            && self.drain.is_none()
+            && self.alone_until.is_none()
             && (self.locks.unsent()..DEFERRED_ACKS_MAX).contains(&self.deferred_acks)
     }
 
@@ -394,7 +374,7 @@ impl Driver {
         if is_empty || self.settings.remaining == Some(0) {
             self.end_stream();
         }
-        if self.drain.is_none() {
+        if self.alone_until.is_none() {
             self.nodes.pull(self.capacity(), self.locks.holds_valid(), now);
         }
     }
@@ -413,7 +393,7 @@ impl Driver {
         self.nodes.connect(now);
         let nodes = &self.nodes;
         self.locks.tick(now, |partition| nodes.route(partition));
-        self.end_drain(now);
+        self.end_isolation(now);
         let unserved = self.unserved_partition();
         self.report_stall(unserved, now);
         let is_slow = self.locks.oldest_request().is_some_and(|at| now >= at + SLOW_RESPONSE);

@@ -13,10 +13,8 @@ import { required } from "./wire.ts";
 const PREFETCH_WINDOW_MS = 100;
 /** A job that has waited this long for a handler is released to other workers. */
 const WAITING_MS_MAX = 1000;
-/** The longest that a suspect runs alone, or waits for other jobs. A shorter lock replaces it. */
+/** The longest that a suspect runs alone. A shorter lock replaces it. */
 const SUSPECT_WINDOW_MS_MAX = 30_000;
-/** For brokers before 0.6.0, which without a delay would return a suspect in the next response. */
-const RELEASE_SUSPECT: Outcome = { ...RELEASE, delayMs: 5000 };
 /** The worker fails once aborted handlers have held every slot for this long while connected. */
 const STUCK_MS_MAX = 30_000;
 const UNCONFIRMED_MAX = 1000;
@@ -209,7 +207,7 @@ export class Dispatcher {
     const requestedAt = performance.now();
     const { topic, messages, lockMs, mustDrain, loss } = await this.#session.receive(
       count,
-      () => this.#locks.oldestLive !== undefined,
+      () => this.#locks.hasLive,
       this.#stopping.signal,
     );
     // The response may have waited in its socket while handlers blocked the event loop.
@@ -261,20 +259,14 @@ export class Dispatcher {
 
   /**
    * Keeps a suspect, a job that may crash the process, from taking others with it. Nothing is received
-   * meanwhile. Both waits are bounded, because any handler can hang.
+   * meanwhile. The wait is bounded, because any handler can hang.
    */
   async #runAlone({ job, lock }: Waiting): Promise<void> {
     const windowMs = Math.min(this.#session.lockMs, SUSPECT_WINDOW_MS_MAX);
-    const hasPassed = (since: number) => performance.now() - since > windowMs;
-    // The first wait is for brokers before 0.6.0, which also send a suspect to a busy worker. The
-    // suspect was received last, so it is the oldest only if it is alone.
-    const oldest = () =>
-      this.#isStopping || lock.isLost ? lock : required(this.#locks.oldestLive);
-    await this.#until(() => oldest() === lock || hasPassed(oldest().receivedAt));
-    if (oldest() !== lock) return this.#locks.settle(lock, RELEASE_SUSPECT);
     const startedAt = performance.now();
     this.#enqueue([{ job, lock, startBy: startedAt + WAITING_MS_MAX }]);
-    await this.#until(() => this.#isStopping || !this.#locks.oldestLive || hasPassed(startedAt));
+    const isOver = () => performance.now() - startedAt > windowMs;
+    await this.#until(() => this.#isStopping || !this.#locks.hasLive || isOver());
   }
 
   /** Releases a job that must not start any more, and returns whether it did. */

@@ -47,7 +47,6 @@ export class Lock {
 
   constructor(
     readonly receipt: QueueReceipt,
-    readonly receivedAt: number,
     renewAt: number,
     expiresAt: number,
   ) {
@@ -106,10 +105,9 @@ export class Locks {
     return this.#held.size;
   }
 
-  /** The oldest of those jobs that a crash would cost a delivery. */
-  get oldestLive(): Lock | undefined {
-    for (const lock of this.#held) if (!lock.isLost) return lock;
-    return undefined;
+  /** Whether a crash would cost any job a delivery. */
+  get hasLive(): boolean {
+    return this.#held.values().some((lock) => !lock.isLost);
   }
 
   /** Call it before the first job, because the thread takes time to start. */
@@ -119,8 +117,7 @@ export class Locks {
 
   add(receipts: QueueReceipt[], lockMs: number, lockedAt: number): Lock[] {
     const renewAt = lockedAt + this.#session.renewalMs;
-    const now = performance.now();
-    const locks = receipts.map((receipt) => new Lock(receipt, now, renewAt, lockedAt + lockMs));
+    const locks = receipts.map((receipt) => new Lock(receipt, renewAt, lockedAt + lockMs));
     for (const lock of locks) this.#held.add(lock);
     if (!this.#addToStandby(locks)) this.#updateStandby();
     return locks;

@@ -72,48 +72,6 @@ async function fillWithCrashingJob(queue: string): Promise<void> {
   }
 }
 
-/**
- * Gives a worker such a job (offset 0) while it runs `during` as the handler of offset 1. Returns
- * the offsets of the first three jobs that it starts. Only brokers before 0.6.0 do that, so a proxy
- * hides that the worker is busy.
- */
-async function runSuspectBesideJob(
-  queue: string,
-  lock: string,
-  during: (started: number[]) => Promise<void>,
-): Promise<number[]> {
-  await fillWithCrashingJob(queue);
-  await cli(broker.servers, ["queue", "alter", queue, "--lock", lock]);
-  const started: number[] = [];
-  let suspect: Job | undefined;
-  using proxy = await startProxy(
-    broker.servers,
-    () => false,
-    (headers) => delete headers["highwater-busy"],
-  );
-  await using proxied = new Client(proxy.servers);
-  const worker = newWorker(queue, {}, proxied).otherwise(async (job) => {
-    const { offset } = job;
-    started.push(offset);
-    if (offset === 0) suspect = job;
-    if (offset === 1) await during(started);
-  });
-  // Another worker holds that job until this one is busy.
-  let isHeld = false;
-  const holder = newWorker(queue, { concurrency: 1 }).otherwise(async () => {
-    isHeld = true;
-    void holder.stop();
-    await until(() => started.length > 0);
-    throw new Postpone({ delayMs: 0 });
-  });
-  const released = holder.run();
-  await until(() => isHeld);
-  await client.publish(queue, { value: "first" });
-  await Promise.all([released, runUntil(worker, () => started.length >= 3)]);
-  assert.equal(suspect?.deliveryCount, 3);
-  return started;
-}
-
 const hang = () => new Promise(() => undefined);
 
 describe("worker", { concurrency: 6 }, () => {
@@ -313,25 +271,6 @@ describe("worker", { concurrency: 6 }, () => {
     });
     await runUntil(worker, () => finished === 21);
     assert(!hadCompany);
-  });
-
-  test("crashing_job: a job that must run alone waits for a slow handler", async () => {
-    const started = await runSuspectBesideJob("busy", "30s", async () => {
-      await until(async () => (await counts("busy")).in_flight === 2);
-      await client.publish("busy", { value: "next" });
-      // Longer than an ordinary job waits for a slot.
-      await sleep(1500);
-    });
-    assert.deepEqual(started, [1, 0, 2]);
-  });
-
-  test("hung_job: a job that must run alone does not wait for a hung handler", async () => {
-    const started = await runSuspectBesideJob("hung", "3s", async (started) => {
-      await until(async () => (await counts("hung")).delayed === 1);
-      await client.publish("hung", { value: "next" });
-      await until(() => started.length > 1);
-    });
-    assert.deepEqual(started, [1, 2, 0]);
   });
 
   test("hung_job: a job that hangs while it runs alone does not stop the others", async () => {

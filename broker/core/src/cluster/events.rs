@@ -52,7 +52,6 @@ impl Node {
         if level < cluster {
             return reject(too_old_message(hello.node_id, &hello.version, level, cluster));
         }
-        // An older version does not check `receiver_run`.
         if hello.boot_counter < known.boot_counter {
             return reject(format!(
                 "the data directory of node {} is an old copy: its boot counter is {}, but {} was already seen",

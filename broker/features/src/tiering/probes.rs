@@ -139,8 +139,6 @@ impl Shared {
             check_id,
             probe_node_ids: vec![self.node.id()],
             wait_ms: PEER_WAIT_MS,
-            // It keeps the response of an older node small, which sends its status instead.
-            only_stalled: true,
             ..Default::default()
         };
         let address = self.node.internal_address_of(peer).ok()?;

@@ -87,10 +87,7 @@ class QueueRequests:
         self._filter = queue.settings.get("filter", "")
 
     def receive(self, count: int, *, is_busy: bool) -> tuple[list[Job], bool, Loss | None]:
-        """Returns up to `count` jobs, whether the only one must run alone, and the queue's losses.
-
-        Only a broker before 0.6.0 demands that a busy worker runs a job alone.
-        """
+        """Returns up to `count` jobs, whether the only one must run alone, and any loss."""
         request = pb.QueueServiceReceiveRequest(
             queue=self.queue.name,
             queue_id=self.queue.id,

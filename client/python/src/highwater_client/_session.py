@@ -30,8 +30,6 @@ from ._time import backoffs
 ACKNOWLEDGE = Outcome(pb.SETTLE_ACTION_ACKNOWLEDGE)
 _RELEASE = Outcome(pb.SETTLE_ACTION_RELEASE)
 _EXTEND = Outcome(pb.SETTLE_ACTION_EXTEND)
-# For brokers before 0.6.0. Without a delay, they would return a suspect with the next response.
-_RELEASE_SUSPECT = Outcome(pb.SETTLE_ACTION_RELEASE, delay_ms=5_000)
 
 _FLUSH_TIMEOUT_S = 3
 _PREFETCH_WINDOW_S = 0.1
@@ -240,9 +238,6 @@ class Session:
             job = self._waiting[0]
             if self._stopping.is_set() or job.lock_lost:
                 self._record(job, _RELEASE)
-            elif job._lock is self._suspect and self._oldest_other(job._lock):
-                # Only brokers before 0.6.0 send a busy worker a job that must run alone.
-                break
             elif len(self._running) < self._concurrency:
                 self._start(job)
                 self._running[job._lock] = _Slot(job, now)
@@ -254,24 +249,13 @@ class Session:
         self._has_room.notify()
 
     def _bound_isolation(self, suspect: Lock, now: float) -> None:
-        """Resumes receiving once a suspect is done, or once it or another job seems to hang."""
+        """Resumes receiving once a suspect is done, or once it seems to hang."""
         window_s = min(self._requests.lock_s, _SUSPECT_WINDOW_S_MAX)
         if suspect not in self._held or not suspect.is_live:
             self._suspect = None
         elif slot := self._running.get(suspect):
             if now - slot.started_at > window_s:
                 self._suspect = None
-        elif suspect not in self._finished:
-            # For brokers before 0.6.0: the suspect is waiting for the worker to become idle.
-            other = self._oldest_other(suspect)
-            if other and now - other.received_at > window_s:
-                # Nothing was received after the suspect.
-                self._record(self._waiting.pop(), _RELEASE_SUSPECT)
-                self._suspect = None
-
-    def _oldest_other(self, suspect: Lock) -> Lock | None:
-        """Returns the oldest of the other jobs that a crash would cost a delivery."""
-        return next((it for it in self._held if it.is_live and it is not suspect), None)
 
     def _watch(self) -> None:
         if self._closed.wait(_WATCH_S):

@@ -291,8 +291,7 @@ impl ClusterMembers<'_> {
         let give_up_at = self.node.inner.deps.clock.monotonic() + CATCH_UP_TIMEOUT;
         loop {
             let (report, known) = self.fetch_members(group).await?;
-            // Older versions report no metadata index.
-            if known == 0 || known >= index {
+            if known >= index {
                 return Ok(report);
             }
             if self.node.inner.deps.clock.monotonic() >= give_up_at {

@@ -32,7 +32,6 @@ impl NodeStatuses {
     }
 
     fn relays_to(&self, peer: NodeId) -> Vec<NodeId> {
-        // Older nodes cannot relay, and have no status.
         let others = self.by_node.keys().copied().filter(|node| ![self.own, peer].contains(node));
         others
             .filter(|&node| self.is_direct(self.own, node) && self.is_direct(node, peer))

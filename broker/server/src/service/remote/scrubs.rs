@@ -38,9 +38,7 @@ impl RemoteService {
             false => (RemoteCall::ListScrubs, std::time::Duration::ZERO),
         };
         let (call, wait_ms) = (call.into(), millis(wait));
-        // The flag keeps the response of an older node small, which sends its status instead.
-        let request =
-            CallRemoteRequest { call, topics, wait_ms, only_stalled: true, ..Default::default() };
+        let request = CallRemoteRequest { call, topics, wait_ms, ..Default::default() };
         let responses = self.call_all(&request, wait + RESPONSE_TIMEOUT).await;
         let responses = responses.into_iter().filter_map(|(_, response)| response.ok());
         let mut scrubs: Vec<_> = responses.flat_map(|response| response.scrubs).collect();

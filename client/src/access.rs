@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use highwater_wire::permission::{KIND_MAX_HEADER, ResourceType};
+use highwater_wire::v1::ResourceKind;
 use highwater_wire::{quota_mask, v1};
 use tonic::metadata::AsciiMetadataValue;
 
@@ -161,9 +161,9 @@ impl Right {
     /// whitespace. It is empty for the cluster. Returns `None` if a part is invalid.
     pub fn from_parts(action: &str, resource_type: &str, name: &str) -> Option<Self> {
         let word = ACTIONS.iter().find(|(label, _)| *label == action)?.1;
-        let kind = ResourceType::named(resource_type)?;
+        let kind = ResourceKind::named(resource_type)?;
         let right = v1::Right { word: word.into(), kind: kind.into(), name: name.to_owned() };
-        ((kind == ResourceType::Cluster) == name.is_empty()).then_some(Self(right))
+        ((kind == ResourceKind::Cluster) == name.is_empty()).then_some(Self(right))
     }
 }
 
@@ -189,7 +189,7 @@ impl fmt::Display for Right {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word =
             ACTIONS.iter().find(|(_, value)| *value == self.0.word()).map_or("?", |(word, _)| word);
-        let kind = ResourceType::of(&self.0).map_or("?", ResourceType::name);
+        let kind = self.0.kind().name();
         write!(formatter, "{word} {kind}")?;
         match self.0.name.as_str() {
             "" => Ok(()),
@@ -268,7 +268,8 @@ impl Admin {
     /// Lists every user with their keys and permissions. Secrets are not included.
     pub async fn users(&self) -> Result<Vec<User>, AdminError> {
         let request = v1::ListUsersRequest {};
-        let header = Some((KIND_MAX_HEADER, i32::from(ResourceType::MAX).into()));
+        // Without this, a node of 0.6.0 returns the permissions on later types of resource as text.
+        let header = Some(("highwater-resource-kind-max", i32::from(ResourceKind::Subject).into()));
         let options = CallOptions { header, ..CallOptions::default() };
         let response = self.call_with(options, request).await?.into_inner();
         let key = |key: v1::ApiKey| ApiKey {

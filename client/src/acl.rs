@@ -5,8 +5,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use highwater_wire::permission::ResourceType;
 use highwater_wire::v1;
+use highwater_wire::v1::ResourceKind;
 use tonic::Code;
 
 use crate::access::Right;
@@ -313,14 +313,14 @@ impl Right {
         use AclResourceType::{Cluster, Group, Queue, Subject, Topic, TransactionalId};
         use v1::RightWord::{Admin, Ask, Consume, Publish, See};
 
-        let (resource_type, name) = match ResourceType::of(&self.0) {
-            Some(ResourceType::Topic) => (Topic, self.0.name.as_str()),
-            Some(ResourceType::Group) => (Group, self.0.name.as_str()),
-            Some(ResourceType::Queue) => (Queue, self.0.name.as_str()),
-            Some(ResourceType::Transaction) => (TransactionalId, self.0.name.as_str()),
-            Some(ResourceType::Subject) => (Subject, self.0.name.as_str()),
-            Some(ResourceType::Cluster) => (Cluster, Acl::CLUSTER_NAME),
-            _ => return Vec::new(),
+        let (resource_type, name) = match self.0.kind() {
+            ResourceKind::Topic => (Topic, self.0.name.as_str()),
+            ResourceKind::Group => (Group, self.0.name.as_str()),
+            ResourceKind::Queue => (Queue, self.0.name.as_str()),
+            ResourceKind::Transaction => (TransactionalId, self.0.name.as_str()),
+            ResourceKind::Subject => (Subject, self.0.name.as_str()),
+            ResourceKind::Cluster => (Cluster, Acl::CLUSTER_NAME),
+            ResourceKind::Unspecified => return Vec::new(),
         };
         let allow =
             |op, resource_type, name| Acl::allow(format!("User:{user}"), op, resource_type, name);

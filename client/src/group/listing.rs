@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use highwater_wire::coverage::{COVERAGE_KEY, Coverage};
+use highwater_wire::coverage::{COVERAGE_KEY, Coverage, SCOPE_KEY};
 use highwater_wire::v1;
 use tonic::Code;
 
@@ -58,13 +58,20 @@ impl GroupList {
     }
 }
 
-/// One node's response. The coverage is `None` if the node is too old to report it.
-type NodeListing = (Vec<v1::GroupListing>, Option<Coverage>);
+/// One node's response.
+type NodeListing = (Vec<v1::GroupListing>, Coverage);
 
 #[derive(Clone, Copy)]
 enum GroupKind {
     Consumer,
     Share,
+}
+
+/// Asks only for the node's own groups, so that another node's failure leaves a partial list.
+fn of_one_node<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert(SCOPE_KEY, tonic::metadata::MetadataValue::from_static("node"));
+    request
 }
 
 impl Admin {
@@ -106,7 +113,7 @@ impl Admin {
                     groups.extend(
                         listings.into_iter().map(|listing| (listing.group.clone(), listing.into())),
                     );
-                    coverage.merge(&covered.unwrap_or_default());
+                    coverage.merge(&covered);
                 }
                 Err(refusal) if refusal.is_retriable() => {
                     unavailable_nodes.insert(node, refusal.message);
@@ -146,17 +153,17 @@ impl Admin {
             with_timeout(timeout, async move {
                 let response = match kind {
                     GroupKind::Consumer => {
-                        let request = v1::GroupServiceListRequest {};
+                        let request = of_one_node(v1::GroupServiceListRequest {});
                         group_service(channel).list(request).await?.map(|it| it.listings)
                     }
                     GroupKind::Share => {
-                        let request = v1::ShareGroupServiceListRequest {};
+                        let request = of_one_node(v1::ShareGroupServiceListRequest {});
                         share_group_service(channel).list(request).await?.map(|it| it.listings)
                     }
                 };
                 let coverage = response.metadata().get(COVERAGE_KEY);
                 let coverage = coverage.and_then(|value| Coverage::parse(value.to_str().ok()?));
-                Ok(response.map(|listings| (listings, coverage)))
+                Ok(response.map(|listings| (listings, coverage.unwrap_or_default())))
             })
         };
         (node.id, self.client.shared.connections.call_node(node, timeout, list).await)

@@ -194,9 +194,7 @@ pub mod access_service_client {
                 .insert(GrpcMethod::new("highwater.v1.AccessService", "RemoveUser"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists all users with their API keys and permissions. Secrets are never returned. Permissions on
-        /// transactions and queues are in `other_rights`, unless the request has the header
-        /// `highwater-resource-kind-max: 5`.
+        /// Lists all users with their API keys and permissions. Secrets are never returned.
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsersRequest>,

@@ -5,7 +5,10 @@
 
 use std::fmt;
 
-/// The response metadata key that carries a [`Coverage`]. Older brokers do not send it.
+/// The request metadata key that selects whose groups `List` returns: `cluster` or `node`.
+pub const SCOPE_KEY: &str = "highwater-scope";
+
+/// The response metadata key that carries the [`Coverage`] of one node's list.
 pub const COVERAGE_KEY: &str = "highwater-coordinator-partitions";
 
 /// For each partition of the offsets topic, whether its groups were listed.

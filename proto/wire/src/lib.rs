@@ -40,7 +40,7 @@ pub mod media_type;
 mod mirror;
 pub mod partitioner;
 pub mod pem;
-pub mod permission;
+mod permission;
 #[doc(hidden)]
 pub mod plaintext;
 #[doc(hidden)]

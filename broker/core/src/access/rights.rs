@@ -4,8 +4,8 @@
 use std::fmt;
 
 use highwater_wire::internal::RightImage;
-use highwater_wire::permission::ResourceType;
 use highwater_wire::v1;
+use highwater_wire::v1::ResourceKind;
 
 pub use super::acl::AclRules;
 use super::{Resource, Right};
@@ -70,15 +70,15 @@ pub fn is_native_type(kind: u32) -> bool {
 }
 
 /// Returns Kafka's code for a permission's resource type.
-fn kafka_code(resource_type: ResourceType) -> Option<u32> {
+fn kafka_code(resource_type: ResourceKind) -> Option<u32> {
     match resource_type {
-        ResourceType::Topic => Some(TOPIC),
-        ResourceType::Group => Some(GROUP),
-        ResourceType::Cluster => Some(CLUSTER),
-        ResourceType::Transaction => Some(TRANSACTIONAL_ID),
-        ResourceType::Queue => Some(QUEUE),
-        ResourceType::Subject => Some(SUBJECT),
-        _ => None,
+        ResourceKind::Topic => Some(TOPIC),
+        ResourceKind::Group => Some(GROUP),
+        ResourceKind::Cluster => Some(CLUSTER),
+        ResourceKind::Transaction => Some(TRANSACTIONAL_ID),
+        ResourceKind::Queue => Some(QUEUE),
+        ResourceKind::Subject => Some(SUBJECT),
+        ResourceKind::Unspecified => None,
     }
 }
 
@@ -274,12 +274,10 @@ pub fn to_rules_of(principal: &str, right: &v1::Right) -> Vec<RightImage> {
 
 /// Formats a permission in the syntax of the command line, such as `consume topic orders`.
 pub fn format_permission(right: &v1::Right) -> String {
-    let Some(((permission, _), resource_type)) =
-        parse_permission(right).zip(ResourceType::of(right))
-    else {
+    let Some((permission, _)) = parse_permission(right) else {
         return "unknown permission".to_owned();
     };
-    let kind = resource_type.name();
+    let kind = right.kind().name();
     format!("{} {kind} {}", permission.name(), right.name).trim_end().to_owned()
 }
 
@@ -293,7 +291,7 @@ pub fn parse_permission(right: &v1::Right) -> Option<(Right, u32)> {
         v1::RightWord::Admin => Right::Admin,
         v1::RightWord::Unspecified => return None,
     };
-    let kind = kafka_code(ResourceType::of(right)?)?;
+    let kind = kafka_code(right.kind())?;
     (!permission.operations(kind).is_empty()).then_some((permission, kind))
 }
 
@@ -308,7 +306,7 @@ pub fn to_permissions(rules: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
     resources.sort_by_key(|resource| (resource.0 != CLUSTER, *resource));
     resources.dedup();
     for (kind, name, is_prefix) in &resources {
-        let mut types = ResourceType::VALUES.iter().copied();
+        let mut types = ResourceKind::VALUES.iter().copied();
         let Some(resource_type) = types.find(|it| kafka_code(*it) == Some(*kind)) else {
             continue;
         };
@@ -334,14 +332,6 @@ pub fn to_permissions(rules: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
         }
     }
     (permissions, remaining.into_iter().map(format_rule).collect())
-}
-
-/// Turns the permissions whose resource type is numbered above `kind_max` into text, for a client
-/// that could neither display nor parse them.
-pub fn limit_resource_types(user: &mut v1::User, kind_max: i32) {
-    let unknown = user.rights.extract_if(.., |right| right.kind > kind_max);
-    let rules = unknown.flat_map(|right| to_rules(&user.name, &right));
-    user.other_rights.extend(rules.map(|rule| format_rule(&rule)));
 }
 
 /// Formats an ACL rule in Kafka's terms.
@@ -374,7 +364,7 @@ mod tests {
     use super::*;
     use crate::access::Requester;
 
-    fn right(permission: v1::RightWord, kind: ResourceType, name: &str) -> v1::Right {
+    fn right(permission: v1::RightWord, kind: ResourceKind, name: &str) -> v1::Right {
         v1::Right { word: permission.into(), kind: kind.into(), name: name.into() }
     }
 
@@ -396,7 +386,7 @@ mod tests {
 
     #[test]
     fn each_permission_allows_exactly_its_operations() {
-        use ResourceType as Kind;
+        use ResourceKind as Kind;
         use v1::RightWord;
         let acls = acls(&[
             ("billing", right(RightWord::Publish, Kind::Topic, "bills")),
@@ -438,13 +428,13 @@ mod tests {
             (Publish, [true, true, false]),
             (Admin, [true, false, true]),
         ] {
-            let mut acls = acls(&[("a", right(permission, ResourceType::Subject, "orders-*"))]);
+            let mut acls = acls(&[("a", right(permission, ResourceKind::Subject, "orders-*"))]);
             let checked = [Right::Consume, Right::Publish, Right::Admin];
             assert_eq!(checked.map(|it| may(&acls, "a", it, orders)), expected, "{permission:?}");
             for other in [Resource::Subject("*"), Resource::Topic("orders-value")] {
                 assert_eq!(checked.map(|it| may(&acls, "a", it, other)), [false; 3], "{other}");
             }
-            let read = to_rules("a", &right(Consume, ResourceType::Subject, "*")).remove(0);
+            let read = to_rules("a", &right(Consume, ResourceKind::Subject, "*")).remove(0);
             acls.add(RightImage { is_denied: true, ..read });
             assert!(!may(&acls, "a", Right::Consume, orders), "{permission:?}");
         }
@@ -452,7 +442,7 @@ mod tests {
 
     #[test]
     fn wildcard_excludes_internal_topics_and_deny_wins() {
-        use ResourceType as Kind;
+        use ResourceKind as Kind;
         use v1::RightWord;
         let mut acls = acls(&[("a", right(RightWord::Consume, Kind::Topic, "*"))]);
         assert!(may(&acls, "a", Right::Consume, Resource::Topic("orders")));
@@ -466,7 +456,7 @@ mod tests {
 
     #[test]
     fn permissions_round_trip_and_other_rules_become_text() {
-        use ResourceType as Kind;
+        use ResourceKind as Kind;
         use v1::RightWord;
         let granted = [
             right(RightWord::Admin, Kind::Cluster, ""),
@@ -490,7 +480,7 @@ mod tests {
 
     #[test]
     fn permission_must_apply_to_the_resource_type() {
-        use ResourceType as Kind;
+        use ResourceKind as Kind;
         use v1::RightWord;
         assert!(parse_permission(&right(RightWord::Publish, Kind::Group, "g")).is_none());
         assert!(parse_permission(&right(RightWord::Consume, Kind::Cluster, "")).is_none());

@@ -2,14 +2,12 @@
 //! [`crate::service`].
 
 use highwater_wire::internal::AlterQuota;
-use highwater_wire::permission::{KIND_MAX_HEADER, ResourceType};
 use highwater_wire::{quota_mask, v1};
 use tonic::{Request, Response, Status};
 
 use super::caller_of;
 use super::calls::Calls;
 use super::listener_context::ListenerContext;
-use crate::access::rights::limit_resource_types;
 use crate::error::BrokerError;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
@@ -29,7 +27,9 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
         call.service.access().remove_user(&call.caller, &request.name).await?;
         Ok(v1::RemoveUserResponse {})
     });
-    calls.public(context, list_users);
+    calls.simple(context, async |call, _: v1::ListUsersRequest| {
+        Ok(v1::ListUsersResponse { users: call.service.access().users(&call.caller)? })
+    });
     calls.simple(context, async |call, request: v1::ChangeRightRequest| {
         let v1::ChangeRightRequest { user, right, is_withdrawn } = request;
         call.service
@@ -66,20 +66,6 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
             quotas: call.service.quotas().list(&call.caller)?.by_client_id(),
         })
     });
-}
-
-async fn list_users(
-    context: ListenerContext,
-    request: Request<v1::ListUsersRequest>,
-) -> Result<Response<v1::ListUsersResponse>, Status> {
-    let kind_max = request.metadata().get(KIND_MAX_HEADER);
-    let kind_max: Option<i32> = kind_max.and_then(|value| value.to_str().ok()?.parse().ok());
-    let kind_max = kind_max.unwrap_or(ResourceType::Cluster.into());
-    let response = context.service.access().users(&caller_of(&request)?).map(|mut users| {
-        users.iter_mut().for_each(|user| limit_resource_types(user, kind_max));
-        v1::ListUsersResponse { users }
-    });
-    context.respond(response)
 }
 
 async fn set_quota(

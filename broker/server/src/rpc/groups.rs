@@ -1,6 +1,6 @@
 //! GroupService and ShareGroupService of one listener. The Join stream is in `membership`.
 
-use highwater_wire::coverage::COVERAGE_KEY;
+use highwater_wire::coverage::{COVERAGE_KEY, SCOPE_KEY};
 use highwater_wire::group::REPORTS_GAPS_KEY;
 use highwater_wire::v1;
 use highwater_wire::v1::loss_service_preview_request::Change;
@@ -13,9 +13,6 @@ use super::{caller_of, membership};
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::service::GroupKind;
-
-/// The request metadata key that selects whose groups `List` returns.
-const SCOPE_KEY: &str = "highwater-scope";
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.stream("/highwater.v1.GroupService/Join", context, join).admit(Admission::Session);
@@ -74,7 +71,7 @@ async fn list_share_groups(
     Ok(listed.map(|listings| v1::ShareGroupServiceListResponse { listings }))
 }
 
-/// Lists the groups of this node, or of the cluster if the request's metadata asks for that.
+/// Lists the groups of the cluster, or of this node if the request's metadata asks for that.
 async fn list_in_scope<T: Sync>(
     context: &ListenerContext,
     request: &Request<T>,
@@ -82,8 +79,8 @@ async fn list_in_scope<T: Sync>(
 ) -> Result<Response<Vec<v1::GroupListing>>, Status> {
     let caller = caller_of(request)?;
     match request.metadata().get(SCOPE_KEY).map(|scope| scope.as_bytes()) {
-        None | Some(b"node") => list_with_coverage(context, &caller, kind).await,
-        Some(b"cluster") => {
+        Some(b"node") => list_with_coverage(context, &caller, kind).await,
+        None | Some(b"cluster") => {
             context.respond(context.service.groups().list_completely(&caller, kind).await)
         }
         Some(_) => {

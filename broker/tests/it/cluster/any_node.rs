@@ -199,19 +199,12 @@ async fn forwarded_group_calls_follow_the_coordinators_rules() {
     for node in &clients {
         let fenced = commit(node, &groups[0], 3).await.unwrap_err();
         assert_eq!(reason(&fenced), "GROUP_NOT_EMPTY");
-        let list =
-            || async { node.groups().list(in_cluster(v1::GroupServiceListRequest {})).await };
+        let list = || async { node.groups().list(v1::GroupServiceListRequest {}).await };
         assert_eq!(retried("listing", list).await.unwrap().into_inner().groups, groups);
         let list = || async {
-            let request = in_cluster(v1::ShareGroupServiceListRequest {});
+            let request = v1::ShareGroupServiceListRequest {};
             ShareGroupServiceClient::new(node.channel()).list(request).await
         };
         assert_eq!(retried("listing", list).await.unwrap().into_inner().listings, []);
     }
-}
-
-fn in_cluster<T>(message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    request.metadata_mut().insert("highwater-scope", "cluster".parse().unwrap());
-    request
 }

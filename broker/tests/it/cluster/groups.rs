@@ -99,7 +99,8 @@ async fn every_node_lists_the_groups_it_coordinates() {
     }
     let mut all = Vec::new();
     for index in 0..3 {
-        let list = v1::GroupServiceListRequest {};
+        let mut list = tonic::Request::new(v1::GroupServiceListRequest {});
+        list.metadata_mut().insert("highwater-scope", "node".parse().unwrap());
         let listed = nodes.clients(index).groups().list(list).await.unwrap().into_inner();
         assert!(!listed.groups.is_empty(), "coordinators are spread");
         all.extend(listed.groups);

@@ -300,9 +300,7 @@ impl RightWord {
         }
     }
 }
-/// The type of resource that a permission applies to. The numbers 4 (a transaction's name), 5 (a
-/// queue) and 6 (a subject in the schema registry) are valid too. They have no values here, because
-/// generated enums may be matched exhaustively.
+/// The type of resource that a permission applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ResourceKind {
@@ -314,6 +312,12 @@ pub enum ResourceKind {
     Group = 2,
     /// The cluster; it has no name.
     Cluster = 3,
+    /// A transaction's name: Kafka's transactional ID.
+    Transaction = 4,
+    /// A work queue.
+    Queue = 5,
+    /// A subject in the schema registry.
+    Subject = 6,
 }
 impl ResourceKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -326,6 +330,9 @@ impl ResourceKind {
             Self::Topic => "RESOURCE_KIND_TOPIC",
             Self::Group => "RESOURCE_KIND_GROUP",
             Self::Cluster => "RESOURCE_KIND_CLUSTER",
+            Self::Transaction => "RESOURCE_KIND_TRANSACTION",
+            Self::Queue => "RESOURCE_KIND_QUEUE",
+            Self::Subject => "RESOURCE_KIND_SUBJECT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -335,6 +342,9 @@ impl ResourceKind {
             "RESOURCE_KIND_TOPIC" => Some(Self::Topic),
             "RESOURCE_KIND_GROUP" => Some(Self::Group),
             "RESOURCE_KIND_CLUSTER" => Some(Self::Cluster),
+            "RESOURCE_KIND_TRANSACTION" => Some(Self::Transaction),
+            "RESOURCE_KIND_QUEUE" => Some(Self::Queue),
+            "RESOURCE_KIND_SUBJECT" => Some(Self::Subject),
             _ => None,
         }
     }
@@ -2998,7 +3008,8 @@ pub mod group_service_client {
                 .insert(GrpcMethod::new("highwater.v1.GroupService", "Join"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Lists the groups that this node coordinates. With the request metadata `highwater-scope:  cluster`, it lists all groups, or fails with NOT_READY if a coordinator does not respond.
+        /// Lists all groups, or fails with NOT_READY if a coordinator does not respond. With the request
+        /// metadata `highwater-scope: node`, it lists those that this node coordinates.
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::GroupServiceListRequest>,

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use highwater_wire::permission::ResourceType;
+use highwater_wire::v1::ResourceKind;
 use highwater_wire::views::access::{CreatedKeyView, KeySummaryView, UserView};
 use highwater_wire::{duration, v1};
 use serde::{Deserialize, Serialize};
@@ -224,9 +224,9 @@ fn parse_permission(field: &str, text: &str) -> Result<v1::Right, HttpError> {
         Some("admin") => v1::RightWord::Admin,
         _ => return Err(invalid()),
     };
-    let kind = parts.next().and_then(ResourceType::named).ok_or_else(invalid)?;
+    let kind = parts.next().and_then(ResourceKind::named).ok_or_else(invalid)?;
     let name = parts.next().unwrap_or_default().trim().to_owned();
-    if name.is_empty() != (kind == ResourceType::Cluster) {
+    if name.is_empty() != (kind == ResourceKind::Cluster) {
         return Err(invalid());
     }
     Ok(v1::Right { word: word.into(), kind: kind.into(), name })

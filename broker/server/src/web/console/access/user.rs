@@ -8,9 +8,9 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use highwater_wire::duration;
-use highwater_wire::permission::ResourceType;
 use highwater_wire::shell;
 use highwater_wire::v1;
+use highwater_wire::v1::ResourceKind;
 use maud::{Html, html};
 
 use super::quotas;
@@ -42,7 +42,7 @@ pub(in crate::web) fn path(name: &str) -> String {
 
 /// Renders the three form fields that specify a permission.
 pub(in crate::web) fn permission_fields(form: &Form<'_>) -> Html {
-    let kinds: Vec<_> = ResourceType::VALUES.iter().map(|it| (it.name(), it.name())).collect();
+    let kinds: Vec<_> = ResourceKind::VALUES.iter().map(|it| (it.name(), it.name())).collect();
     html! {
         (form.select("word", "Action", &ACTIONS.map(|(action, _)| (action, action))))
         (form.select("kind", "Resource", &kinds))
@@ -57,7 +57,7 @@ pub(in crate::web) fn parse_permission(
 ) -> Result<Option<v1::Right>, HttpError> {
     let name = fields.non_empty("name").unwrap_or_default().to_owned();
     let value_of = |field: &str| fields.non_empty(field).unwrap_or_default().to_owned();
-    let kind = ResourceType::named(&value_of("kind"));
+    let kind = ResourceKind::named(&value_of("kind"));
     let action =
         ACTIONS.iter().find(|(action, _)| *action == value_of("word")).map(|(_, action)| *action);
     let (Some(action), Some(kind)) = (action, kind) else {
@@ -66,7 +66,7 @@ pub(in crate::web) fn parse_permission(
             "needs an action (publish, consume, ask, see, admin) and a resource (topic, group, queue, transaction, subject, cluster)",
         ));
     };
-    let is_complete = !name.is_empty() || kind == ResourceType::Cluster;
+    let is_complete = !name.is_empty() || kind == ResourceKind::Cluster;
     Ok(is_complete.then(|| v1::Right { word: action.into(), kind: kind.into(), name }))
 }
 
@@ -147,7 +147,7 @@ fn permissions_table(user: &v1::User, may_change: bool) -> Html {
                         td { @if may_change {
                             form method="post" {
                                 input type="hidden" name="word" value=(action_name(right.word()));
-                                input type="hidden" name="kind" value=[ResourceType::of(right).map(ResourceType::name)];
+                                input type="hidden" name="kind" value=(right.kind().name());
                                 input type="hidden" name="name" value=(right.name);
                                 button name="do" value="take" aria-label={ "Revoke " (label) } { "Revoke" }
                             }

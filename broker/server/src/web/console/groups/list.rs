@@ -116,6 +116,7 @@ pub(in crate::web) async fn show(
     };
     let main = html! {
         h1 { "Consumer groups" }
+        p.none { "Kafka's share groups are listed as " a href="/queues" { "queues" } "." }
         @if parameters.non_empty("done").is_some() {
             p.notice.good role="status" { "The group was deleted." }
         }

@@ -54,7 +54,7 @@ idle_lanes=(
 # with a common one.
 common_paths='.ci/ scripts/ Cargo. rust-toolchain.toml'
 broker_paths='broker/ platform/ storage/ proto/ transport/'
-web_paths='broker/server/src/web broker/server/src/service'
+web_paths='broker/web/src/web broker/service/src/service'
 tutorial_paths='docs/tutorial/ client/ broker/Cargo.toml broker/src/ broker/raft/ broker/core/src/replica/'
 declare -A paths=(
     [deny]='deny.toml'
@@ -63,7 +63,7 @@ declare -A paths=(
     [instructions]='proto/wire/src/batch storage/src/log broker/core/src/replica/ broker/raft/'
     [flights]="$broker_paths client/"
     [powerloss]='platform/ storage/ broker/raft/ broker/core/'
-    [chaos]='platform/ storage/ broker/raft/ broker/core/ broker/features/ broker/server/src/kafka broker/server/src/service'
+    [chaos]='platform/ storage/ broker/raft/ broker/core/ broker/features/ broker/kafka/src/kafka broker/service/src/service'
     [combined]="$broker_paths client/ cli/ deploy/prometheus/"
     [libraries]="$broker_paths client/ cli/ docs/guides/ examples/shop/"
     [defaults]="$broker_paths client/ cli/"
@@ -71,7 +71,7 @@ declare -A paths=(
     [http]="$web_paths deploy/nginx/"
     [typescript]="$web_paths eslint.config.mjs proto/protos/highwater/pubsub/ client/typescript/ examples/shop/shipping/"
     [console]=$web_paths
-    [packages]='cli/ deploy/ docs/ broker/server/src/config broker/server/src/http broker/core/src/metrics'
+    [packages]='cli/ deploy/ docs/ broker/service/src/config broker/src/http broker/core/src/metrics'
     [portable]="$broker_paths cli/"
     [upgrade]="$broker_paths client/ cli/"
     [storeddata]="$broker_paths client/ cli/"
@@ -80,7 +80,7 @@ declare -A paths=(
     [tutorialbuild]=$tutorial_paths
     [tutorial]=$tutorial_paths
     [compose]='Dockerfile .dockerignore docker-compose .env README.md broker/ client/ cli/'
-    [composeflights]='Dockerfile docker-compose.yml .env broker/server/src/config'
+    [composeflights]='Dockerfile docker-compose.yml .env broker/service/src/config'
 )
 
 # The default tier checks each feature once. The others add seeds, clients and releases.

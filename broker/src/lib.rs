@@ -14,9 +14,22 @@
 //! # }
 //! ```
 
+mod broker;
+mod data_directory;
+mod http;
+mod self_check;
+pub mod service_manager;
+
+use highwater_broker_core::{findings, metrics, time};
+use highwater_broker_features::tiering;
+use highwater_broker_grpc::rpc;
+use highwater_broker_kafka::kafka;
+use highwater_broker_service::{net, service, traces};
+use highwater_broker_web::web;
+
+pub use broker::{Broker, BrokerOptions};
 pub use highwater_broker_core::cluster::StartError;
 pub use highwater_broker_core::{cluster, env, error, open_files, replica};
-pub use highwater_broker_server::{
-    AFTER_TRANSACTION_COMMIT, BEFORE_TRANSACTION_COMMIT, Broker, BrokerOptions, FaultHook,
-    FaultPoint, certificate_warnings, config, service_manager,
-};
+pub use highwater_broker_service::config;
+pub use net::certificate_warnings;
+pub use service::{AFTER_TRANSACTION_COMMIT, BEFORE_TRANSACTION_COMMIT, FaultHook, FaultPoint};

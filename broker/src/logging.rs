@@ -15,8 +15,14 @@ use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 
 /// The crates behind `highwater_broker`. Log targets start with their names.
-const CRATES: [&str; 3] =
-    ["highwater_broker_core", "highwater_broker_features", "highwater_broker_server"];
+const CRATES: [&str; 6] = [
+    "highwater_broker_core",
+    "highwater_broker_features",
+    "highwater_broker_grpc",
+    "highwater_broker_kafka",
+    "highwater_broker_service",
+    "highwater_broker_web",
+];
 /// Modules whose submodules may have other paths than in released versions.
 const REGROUPED_MODULES: [&str; 3] = ["cluster", "replica", "service"];
 

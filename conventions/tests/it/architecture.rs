@@ -25,10 +25,26 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("transport", &["platform"]),
     (
         "broker",
-        &["broker-server", "broker-core", "platform", "remote", "schemas", "storage", "wire"],
+        &[
+            "broker-grpc",
+            "broker-kafka",
+            "broker-web",
+            "broker-service",
+            "broker-features",
+            "broker-core",
+            "platform",
+            "remote",
+            "schemas",
+            "storage",
+            "transport",
+            "wire",
+        ],
     ),
+    ("broker/grpc", BELOW_PROTOCOLS),
+    ("broker/kafka", BELOW_PROTOCOLS),
+    ("broker/web", BELOW_PROTOCOLS),
     (
-        "broker/server",
+        "broker/service",
         &[
             "broker-features",
             "broker-core",
@@ -68,10 +84,24 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("fuzz", &["remote", "schemas", "storage", "wire"]),
 ];
 
+const BELOW_PROTOCOLS: &[&str] = &[
+    "broker-service",
+    "broker-features",
+    "broker-core",
+    "filter",
+    "platform",
+    "schemas",
+    "transport",
+    "wire",
+];
+
 /// Third-party crates that each workspace crate must not depend on.
 const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("storage", &["tonic", "prost", "raft", "tokio", "protobuf", "axum"]),
     ("broker/core", &["tonic", "axum"]),
+    ("broker/service", &["tonic", "raft", "axum"]),
+    ("broker/kafka", &["tonic", "raft", "axum"]),
+    ("broker/web", &["tonic", "raft"]),
     ("broker/features", &["tonic", "raft", "axum"]),
     ("broker/schemas", &["tonic", "raft", "tokio", "axum"]),
     ("proto/wire", &["raft", "tokio", "protobuf", "axum"]),
@@ -89,8 +119,15 @@ pub(crate) struct File {
 }
 
 /// The crates of the broker. Their top-level modules have distinct names.
-pub(crate) const BROKER_CRATES: [&str; 4] =
-    ["broker", "broker/server", "broker/features", "broker/core"];
+pub(crate) const BROKER_CRATES: [&str; 7] = [
+    "broker",
+    "broker/grpc",
+    "broker/kafka",
+    "broker/web",
+    "broker/service",
+    "broker/features",
+    "broker/core",
+];
 
 /// Returns the path of a source file of the broker, relative to its crate's `src`.
 pub(crate) fn broker_path(file: &File) -> Option<&str> {
@@ -255,11 +292,6 @@ fn broker_layers(file: &File) -> Vec<String> {
         forbid(
             is_protocol && (within("cluster") || within("replica")),
             "protocols must go through service/",
-        );
-        let uses_protocol = ["rpc", "kafka", "web", "http"].into_iter().any(within);
-        forbid(
-            path.starts_with("service/") && uses_protocol,
-            "service/ must not use a protocol module",
         );
         let is_unescaped = is_http && has_word(code(line), "PreEscaped");
         forbid(is_unescaped, "use a template, which escapes user input");
@@ -426,14 +458,13 @@ mod each_rule_detects_a_violation {
             ("broker/core/src/cluster/node.rs", "use tonic::Status;"),
             ("broker/features/src/groups/engine/mod.rs", "use tokio::sync::mpsc;"),
             ("broker/features/src/groups/engine/mod.rs", "use crate::env::Clock;"),
-            ("broker/server/src/rpc/mod.rs", "use raft::RawNode;"),
-            ("broker/server/src/rpc/mod.rs", "let router = axum::Router::new();"),
-            ("broker/server/src/rpc/subscribe.rs", "use crate::replica::PartitionHandle;"),
-            ("broker/server/src/rpc/topics.rs", "use crate::cluster::Node;"),
-            ("broker/server/src/service/fetch.rs", "use crate::kafka::errors;"),
-            ("broker/server/src/service/fetch.rs", "use tonic::Status;"),
-            ("broker/server/src/web/api.rs", "use crate::cluster::Node;"),
-            ("broker/server/src/web/console/page.rs", "let name = PreEscaped(topic);"),
+            ("broker/grpc/src/rpc/mod.rs", "use raft::RawNode;"),
+            ("broker/grpc/src/rpc/mod.rs", "let router = axum::Router::new();"),
+            ("broker/grpc/src/rpc/subscribe.rs", "use crate::replica::PartitionHandle;"),
+            ("broker/grpc/src/rpc/topics.rs", "use crate::cluster::Node;"),
+            ("broker/service/src/service/fetch.rs", "use tonic::Status;"),
+            ("broker/web/src/web/api.rs", "use crate::cluster::Node;"),
+            ("broker/web/src/web/console/page.rs", "let name = PreEscaped(topic);"),
         ];
         for (path, text) in broken {
             assert_eq!(broker_layers(&file(path, text)).len(), 1, "{path}: {text}");
@@ -441,7 +472,7 @@ mod each_rule_detects_a_violation {
         let fine = [
             ("broker/core/src/replica/core.rs", "use raft::RawNode;"),
             ("broker/core/src/cluster/metadata.rs", "use raft::prelude::Entry;"),
-            ("broker/server/src/rpc/peers/dial.rs", "use crate::cluster::NodeId;"),
+            ("broker/grpc/src/rpc/peers/dial.rs", "use crate::cluster::NodeId;"),
             ("broker/core/src/cluster/node.rs", "use highwater_wire::internal::raft::Message;"),
             ("broker/core/src/cluster/node.rs", "// tonic::Status would be wrong here"),
         ];

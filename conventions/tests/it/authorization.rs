@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::architecture::{File, assert_no_problems, before_tests, code, files, is_test_file};
 
-const SERVICE: &str = "broker/server/src/service/";
+const SERVICE: &str = "broker/service/src/service/";
 const PROTOCOLS: [&str; 3] = ["rpc", "kafka", "web"];
 
 /// The authorizer's methods that make decisions. Only `service/` may call them.
@@ -212,10 +212,10 @@ fn checking<'a>(
 /// Returns the code of a client protocol. `rpc/peers/` is excluded: it serves other nodes, which
 /// the internal listener authenticates.
 fn handler_code(sources: &[&File], protocol: &str) -> String {
-    let directory = format!("broker/server/src/{protocol}/");
+    let directory = format!("/src/{protocol}/");
     let files = sources
         .iter()
-        .filter(|it| it.path.starts_with(&directory) && !it.path.contains("/rpc/peers/"));
+        .filter(|it| it.path.contains(&directory) && !it.path.contains("/rpc/peers/"));
     files.flat_map(|file| before_tests(&file.text).map(|(_, line)| code(line))).collect()
 }
 
@@ -315,7 +315,7 @@ fn example(topics: &str, handler: &str) -> Vec<File> {
     let permits = method("Authorizer", "permits", PRINCIPAL, "self.is_allowed(principal)");
     let list = method("Topics", "list", PRINCIPAL, "self.authorizer\n.authorize(principal)");
     let state = "struct Topics {\n    authorizer: Arc<Authorizer>,\n}\n";
-    let file = |path: &str, text| File { path: format!("broker/server/src/{path}.rs"), text };
+    let file = |path: &str, text| File { path: format!("broker/service/src/{path}.rs"), text };
     let mut files = vec![
         file("service/mod", service.to_owned() + &method("Service", "topics", "", "&self.topics")),
         file("service/authorizer/mod", checks.replace("(crate)", "(super)") + &permits),

@@ -88,7 +88,8 @@ fn every_directory_is_listed_and_has_only_allowed_imports() {
 #[test]
 fn unknown_directories_and_upward_imports_are_reported() {
     let count = |path: &str, text: &str| {
-        violations(&File { path: format!("broker/server/src/{path}"), text: text.to_owned() }).len()
+        violations(&File { path: format!("broker/service/src/{path}"), text: text.to_owned() })
+            .len()
     };
     assert_eq!(count("unlisted/mod.rs", ""), 1);
     assert_eq!(count("net/tls.rs", "use crate::service::Service;"), 1);

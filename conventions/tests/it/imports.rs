@@ -9,8 +9,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::architecture::{File, assert_no_problems, files};
 
 /// The crates to check.
-const CRATES: [&str; 6] =
-    ["broker/core", "broker/features", "broker/server", "client", "storage", "bench"];
+const CRATES: [&str; 9] = [
+    "broker/core",
+    "broker/features",
+    "broker/service",
+    "broker/grpc",
+    "broker/kafka",
+    "broker/web",
+    "client",
+    "storage",
+    "bench",
+];
 
 /// The largest cycle allowed: a few small modules may form one unit.
 const CYCLE_MAX: usize = 3;

@@ -1,0 +1,12 @@
+//! Kafka's protocol.
+//!
+//! An internal crate, without a stable API: depend on `highwater-broker` instead.
+
+#![allow(rustdoc::private_intra_doc_links, reason = "the readers of these docs see private items")]
+#![allow(missing_docs, reason = "most items are public only for the broker's other crates")]
+
+pub mod kafka;
+
+use highwater_broker_core::{access, env, error, log_throttle};
+use highwater_broker_features::{groups, mirrors};
+use highwater_broker_service::{config, net, service};

@@ -69,7 +69,7 @@ declare -A paths=(
     [defaults]="$broker_paths client/ cli/"
     [kafka]=$broker_paths
     [http]="$web_paths deploy/nginx/"
-    [typescript]="$web_paths eslint.config.mjs proto/protos/highwater/pubsub/ client/typescript/ examples/shop/shipping/"
+    [typescript]="$web_paths proto/protos/highwater/pubsub/ client/typescript/ examples/shop/shipping/"
     [console]=$web_paths
     [packages]='cli/ deploy/ docs/ broker/service/src/config broker/src/http broker/core/src/metrics'
     [portable]="$broker_paths cli/"
@@ -189,7 +189,7 @@ step_scripts() {
     for folder in "${!typed[@]}"; do
         mapfile -t python < <(printf %s "${typed[$folder]}")
         MYPYPATH=$(IFS=:; echo "${python[*]/%/.d}") \
-            "$venv/bin/mypy" --strict --scripts-are-modules --cache-dir "$venv/mypy-cache" "${python[@]}"
+            "$venv/bin/mypy" --config-file .ci/mypy.ini --strict --scripts-are-modules --cache-dir "$venv/mypy-cache" "${python[@]}"
     done
     # The tests of the console, the HTTP API, the schema registry and the Python library need a cluster.
     for folder in $(repository_files '*/test_*.py' ':!scripts/console-pages.d' ':!scripts/http*' ':!scripts/schema-suites.d' ':!client/python' | sed 's|/[^/]*$||' | sort -u); do
@@ -232,7 +232,7 @@ step_rebuilds() {
     for package in $(sed -n 's/.*cargo test -p \([a-z-]*\).*/\1/p' CONTRIBUTING.md | sort -u); do
         cargo test --locked --package "$package" --no-run 2>"$work/rebuilt"
         if grep Compiling "$work/rebuilt"; then
-            echo "'cargo test -p $package' selects other features than the workspace: add them to dev-features/Cargo.toml"
+            echo "'cargo test -p $package' selects other features than the workspace: add them to tests/dev-features/Cargo.toml"
             return 1
         fi
     done
@@ -491,7 +491,7 @@ step_composeflights() {
 step_generated() { cargo run --quiet --locked --manifest-path proto/generate/Cargo.toml -- --check; }
 
 # The fuzz targets are outside the workspace, so no other step compiles them.
-step_fuzzbuild() { cargo check --quiet --manifest-path fuzz/Cargo.toml; }
+step_fuzzbuild() { cargo check --quiet --manifest-path tests/fuzz/Cargo.toml; }
 
 step_defaults() {
     local seed

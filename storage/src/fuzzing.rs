@@ -1,4 +1,4 @@
-//! Entry points of the fuzz targets in `fuzz/`. Tests also run them over the checked-in corpus.
+//! Entry points of the fuzz targets in `tests/fuzz/`. Tests also run them over the checked-in corpus.
 //!
 //! Each function accepts arbitrary bytes and panics if an invariant is violated. They are not
 //! public API, and are compiled only for tests and with the `fuzzing` feature.
@@ -51,7 +51,7 @@ mod tests {
     use std::path::Path;
 
     fn replay(target: &str, run: fn(&[u8])) {
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus").join(target);
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fuzz/corpus").join(target);
         let mut inputs = 0;
         for entry in std::fs::read_dir(&dir).unwrap() {
             let path = entry.unwrap().path();

@@ -1,12 +1,12 @@
-//! Replays the corpus of the formats' fuzz target (`fuzz/`) on the stable compiler.
+//! Replays the corpus of the formats' fuzz target (`tests/fuzz/`) on the stable compiler.
 
-#[path = "../../../fuzz/remote_formats.rs"]
+#[path = "../../../tests/fuzz/remote_formats.rs"]
 mod remote_formats;
 
 /// The inputs that are named after a version also pin that version's layout.
 #[test]
 fn corpus_and_its_single_byte_changes_pass() {
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/remote_formats");
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fuzz/corpus/remote_formats");
     for name in ["version-1-manifest", "version-1-object"] {
         assert!(remote_formats::decode(&std::fs::read(format!("{dir}/{name}")).unwrap()), "{name}");
     }

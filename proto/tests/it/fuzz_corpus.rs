@@ -1,11 +1,11 @@
-//! Replays the corpus of the batch codec's fuzz target (`fuzz/`) on the stable compiler.
+//! Replays the corpus of the batch codec's fuzz target (`tests/fuzz/`) on the stable compiler.
 
-#[path = "../../../fuzz/batch.rs"]
+#[path = "../../../tests/fuzz/batch.rs"]
 mod batch;
 
 #[test]
 fn batch_decode_corpus_passes() {
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/batch_decode");
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fuzz/corpus/batch_decode");
     let mut inputs = 0;
     for entry in std::fs::read_dir(dir).expect("the corpus directory exists") {
         let path = entry.expect("the corpus can be read").path();

@@ -1,6 +1,6 @@
 //! Properties of random schemas and values, and of damaged copies of them.
 
-#[path = "../../../../../fuzz/avro.rs"]
+#[path = "../../../../../tests/fuzz/avro.rs"]
 mod fuzz;
 
 use base64::Engine;
@@ -228,7 +228,7 @@ fn damaged_schemas_and_values_never_panic() {
 
 #[test]
 fn fuzz_corpus_passes() {
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/avro_schema");
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fuzz/corpus/avro_schema");
     let mut valid = 0;
     for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();

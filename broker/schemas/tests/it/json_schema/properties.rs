@@ -1,6 +1,6 @@
 //! Seeded property tests. `HIGHWATER_JSON_SCHEMA_SEEDS=START..END` runs other seeds.
 
-#[path = "../../../../../fuzz/json_schema.rs"]
+#[path = "../../../../../tests/fuzz/json_schema.rs"]
 mod fuzz;
 
 use std::ops::Range;

@@ -1,6 +1,6 @@
 //! Properties of random schemas and values, and of damaged copies of them.
 
-#[path = "../../../../../fuzz/protobuf.rs"]
+#[path = "../../../../../tests/fuzz/protobuf.rs"]
 mod fuzz;
 
 use prost_reflect::{DynamicMessage, FileDescriptor, Kind, MapKey, ReflectMessage as _, Value};

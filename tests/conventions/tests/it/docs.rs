@@ -285,7 +285,7 @@ mod each_rule_detects_a_violation {
             file("docs/guides/a.md", "[a](../reference/a.md)"),
             file("docs/reference/a.md", ""),
             file("docs/adr/0001-why.md", ""),
-            file("fuzz/README.md", ""),
+            file("tests/fuzz/README.md", ""),
         ];
         assert_eq!(unlisted(&pages), ["docs/reference/a.md: docs/README.md does not link to it"]);
     }

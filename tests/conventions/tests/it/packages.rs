@@ -8,9 +8,9 @@ use crate::architecture::root;
 const PRIVATE: [&str; 7] = [
     "bench",
     "broker/raft/messages",
-    "conventions",
-    "dev-features",
-    "dev-features/broker",
+    "tests/conventions",
+    "tests/dev-features",
+    "tests/dev-features/broker",
     "examples",
     "examples/shop",
 ];

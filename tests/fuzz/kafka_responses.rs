@@ -4,9 +4,9 @@
 use bytes::Bytes;
 
 // These modules do not depend on the rest of the broker.
-#[path = "../broker/kafka/src/kafka/client/responses.rs"]
+#[path = "../../broker/kafka/src/kafka/client/responses.rs"]
 mod responses;
-#[path = "../broker/kafka/src/kafka/wire.rs"]
+#[path = "../../broker/kafka/src/kafka/wire.rs"]
 mod wire;
 
 use wire::{ProtocolError, Reader};

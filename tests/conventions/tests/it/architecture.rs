@@ -72,16 +72,16 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("client/testing", &["broker", "client", "storage"]),
     ("cli/certificates", &[]),
     ("cli", &["certificates", "client", "filter", "platform", "remote", "schemas", "transport"]),
-    ("conventions", &[]),
+    ("tests/conventions", &[]),
     ("examples", &["certificates", "client"]),
     ("examples/shop", &["client"]),
     // The micro-benchmarks measure the codec and the log themselves.
     ("bench", &["client", "platform", "storage"]),
     // Their dependencies are optional, and only tests enable them.
-    ("dev-features", &[]),
-    ("dev-features/broker", &[]),
+    ("tests/dev-features", &[]),
+    ("tests/dev-features/broker", &[]),
     // A separate workspace, because it needs a nightly compiler.
-    ("fuzz", &["remote", "schemas", "storage", "wire"]),
+    ("tests/fuzz", &["remote", "schemas", "storage", "wire"]),
 ];
 
 const BELOW_PROTOCOLS: &[&str] = &[
@@ -137,8 +137,9 @@ pub(crate) fn broker_path(file: &File) -> Option<&str> {
 
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("conventions/ is in the repository root")
+        .ancestors()
+        .nth(2)
+        .expect("this crate is two levels below the root")
         .to_owned()
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 // This module does not depend on the rest of the broker.
 #[expect(dead_code, reason = "only the decoder is fuzzed")]
-#[path = "../broker/kafka/src/kafka/wire.rs"]
+#[path = "../../broker/kafka/src/kafka/wire.rs"]
 mod wire;
 
 use wire::{ProtocolError, Reader};

@@ -156,11 +156,11 @@ step_clippy() {
 need_linters() {
     venv=$CARGO_TARGET_DIR/lint
     [ "${CI:-}" = true ] || [ -d "$venv" ] || skip 'the linters are not installed: run CI=true .ci/run scripts once'
-    (source scripts/lib.sh && python_environment "$venv" .ci/requirements.txt)
+    (source scripts/lib/common.sh && python_environment "$venv" .ci/requirements.txt)
 }
 
 # Python that predates the type check. All other Python, except tests, must pass `mypy --strict`.
-untyped_python='^scripts/(chart|kafka-clients|kafka-diff|kafka-suites|secured)\.d/('
+untyped_python='^scripts/(packaging/chart|kafka/(clients|diff|suites|secured))\.d/('
 untyped_python+='check|aiokafka_client|librdkafka_client|administration|diff|differences|groups|scripts|wire|service|billing)\.py$'
 # The step `libraries` type-checks what imports the Python library.
 library_python='^(client/python|examples/shop)/'
@@ -192,7 +192,7 @@ step_scripts() {
             "$venv/bin/mypy" --config-file .ci/mypy.ini --strict --scripts-are-modules --cache-dir "$venv/mypy-cache" "${python[@]}"
     done
     # The tests of the console, the HTTP API, the schema registry and the Python library need a cluster.
-    for folder in $(repository_files '*/test_*.py' ':!scripts/console-pages.d' ':!scripts/http*' ':!scripts/schema-suites.d' ':!client/python' | sed 's|/[^/]*$||' | sort -u); do
+    for folder in $(repository_files '*/test_*.py' ':!scripts/http/' ':!scripts/kafka/schema-suites.d' ':!client/python' | sed 's|/[^/]*$||' | sort -u); do
         "$venv/bin/python" -B -m unittest discover --quiet --start-directory "$folder" 2>&1 | tee "$work/unittest"
         grep -q '^Ran [1-9]' "$work/unittest" || { echo "no test ran in $folder"; return 1; }
     done
@@ -280,7 +280,7 @@ can_mount() { mkdir -p "$work/mount" && mount "$@" "$work/mount" && umount "$wor
 can_mount_loop() { truncate -s 16M "$work/image" && mkfs.ext4 -q -F "$work/image" && can_mount -o loop "$work/image"; }
 can_mount_xfs() { truncate -s 320M "$work/xfs" && mkfs.xfs -q -f "$work/xfs" && can_mount -o loop "$work/xfs"; }
 # Outside CI, the probe reports a missing package.
-need_xfs() { ! can_mount_loop >/dev/null 2>&1 || (source scripts/lib.sh && need mkfs.xfs xfsprogs) || [ $? -eq 77 ]; }
+need_xfs() { ! can_mount_loop >/dev/null 2>&1 || (source scripts/lib/common.sh && need mkfs.xfs xfsprogs) || [ $? -eq 77 ]; }
 can_mount_overlay() { mkdir -p "$work"/{upper,lower} && can_mount -t overlay -o "lowerdir=$work/upper:$work/lower" overlay; }
 has_shm() { [ "$(stat -f -c %T /dev/shm)" = tmpfs ]; }
 # The test takes the source address of the default route.
@@ -309,13 +309,13 @@ step_machine() {
 }
 
 # Prints the releases to check: all of them, or the oldest and the newest.
-releases() { if is_brief; then scripts/releases --list | sed -n '1p; $p'; else scripts/releases --list; fi; }
+releases() { if is_brief; then scripts/compatibility/releases --list | sed -n '1p; $p'; else scripts/compatibility/releases --list; fi; }
 
 # A rolling upgrade from 0.6.0, and a migration from each earlier release. Skipped if their binaries are not available.
 step_upgrade() {
     local commits
     mapfile -t commits < <(releases)
-    HIGHWATER_RELEASES=$(scripts/releases "${commits[@]}")
+    HIGHWATER_RELEASES=$(scripts/compatibility/releases "${commits[@]}")
     export HIGHWATER_RELEASES RUST_TEST_THREADS=$test_threads
     if is_brief; then run_tests "${commits[@]/#/upgrade_from_}" exposed_cluster_stops_upgrading; else run_ignored 'the released binaries'; fi
 }
@@ -323,7 +323,7 @@ step_upgrade() {
 # The mapping's unsafe code under AddressSanitizer: readers that hold slices while segments retire, are cut and written over.
 step_asan() {
     [ "$(uname -sm)" = 'Linux x86_64' ] || unsupported "rustc's sanitizer runtime is asked for on Linux and x86_64 only"
-    scripts/asan mapping real readers recycle
+    scripts/faults/asan mapping real readers recycle
 }
 
 step_deny() {
@@ -348,13 +348,13 @@ flights_file() {
 }
 
 # The hot paths' instructions beside their record in docs/performance.
-step_instructions() { NO_BUILD=1 scripts/instructions; }
+step_instructions() { NO_BUILD=1 scripts/measure/instructions; }
 
 # The data directories and the backup that the releases wrote.
 step_storeddata() {
     local commits
     mapfile -t commits < <(releases)
-    NO_BUILD=1 scripts/stored-data "${commits[@]}"
+    NO_BUILD=1 scripts/compatibility/stored-data "${commits[@]}"
 }
 
 # Tiered storage and backups against MinIO.
@@ -367,23 +367,23 @@ step_stores() {
 }
 
 # The Rust tutorial as a project outside this workspace, with and without its raft patch.
-step_patch() { scripts/tutorial --resolve-only; }
-step_tutorialbuild() { NO_BUILD=1 scripts/tutorial --build-only; }
-step_tutorial() { NO_BUILD=1 scripts/tutorial; }
+step_patch() { scripts/clients/tutorial --resolve-only; }
+step_tutorialbuild() { NO_BUILD=1 scripts/clients/tutorial --build-only; }
+step_tutorial() { NO_BUILD=1 scripts/clients/tutorial; }
 
 # Real events through three real processes: a leader killed midway, all restarted, all killed.
-step_flights() { NO_BUILD=1 scripts/flights-check --file "$(flights_file)"; }
+step_flights() { NO_BUILD=1 scripts/faults/flights-check --file "$(flights_file)"; }
 
 # Three real processes that lose power at random moments, then a slow disk and a failing one.
 step_powerloss() {
     [ "$(uname -s)" = Linux ] || unsupported "seccomp filters are Linux's"
     local rounds=3
     ! is_brief || rounds=1
-    NO_BUILD=1 scripts/power-loss --rounds "$rounds"
+    NO_BUILD=1 scripts/faults/power-loss --rounds "$rounds"
 }
 
 # Every kind of file, damaged in every way.
-step_damage() { run_scripts damage; }
+step_damage() { run_scripts faults/damage; }
 
 # The storage tests and a short chaos run on other file systems than that of the temporary directory.
 step_filesystems() {
@@ -397,7 +397,7 @@ step_filesystems() {
         # shellcheck disable=SC2086
         mount $options "$dir"
         TMPDIR=$dir cargo test --locked --quiet --package highwater-storage --tests &&
-            TMPDIR=$dir NO_BUILD=1 scripts/chaos --rounds 1 --faults 2 --clients native || status=$?
+            TMPDIR=$dir NO_BUILD=1 scripts/faults/chaos --rounds 1 --faults 2 --clients native || status=$?
         umount --lazy "$dir"
         [ "$status" -eq 0 ] || return "$status"
     done
@@ -408,11 +408,11 @@ step_filesystems() {
 step_chaos() {
     local rounds=3 clients=()
     ! is_brief || rounds=1 clients=(--clients 'native,librdkafka')
-    NO_BUILD=1 scripts/chaos --rounds "${CHAOS_ROUNDS:-$rounds}" --faults 2 "${clients[@]}"
+    NO_BUILD=1 scripts/faults/chaos --rounds "${CHAOS_ROUNDS:-$rounds}" --faults 2 "${clients[@]}"
 }
 
 # All features at once, checked against a ledger after each of the rounds $1.
-run_combined() { NO_BUILD=1 scripts/chaos --clients combined --seed 1 --steps "$1"; }
+run_combined() { NO_BUILD=1 scripts/faults/chaos --clients combined --seed 1 --steps "$1"; }
 step_combined() {
     local rounds=evolve_schema+add_partitions+change_permissions+erase+read_errors+no_permission
     # No other workload has queues, so they meet the faults here.
@@ -424,44 +424,44 @@ step_copies() { run_combined reset_connections+recover_tiered+migrate+roll_back_
 step_switches() { run_combined change_filter+switch_over,change_filter+fail_over; }
 
 # The Python and TypeScript libraries: lints, types, packages and scenarios.
-step_libraries() { run_scripts libraries; }
+step_libraries() { run_scripts clients/libraries; }
 
 # Other projects' clients of Kafka, from their own registries: a leader and a member of each group are killed under them.
 step_kafka() {
     if is_brief; then
-        run_scripts secured
-        NO_BUILD=1 scripts/kafka-clients librdkafka java
+        run_scripts kafka/secured
+        NO_BUILD=1 scripts/kafka/clients librdkafka java
     else
-        run_scripts kafka-clients secured
+        run_scripts kafka/clients kafka/secured
     fi
 }
 
 # The HTTP API beside its own description.
 step_http() {
     ! is_brief || export EXAMPLES=5
-    NO_BUILD=1 scripts/http-check
+    NO_BUILD=1 scripts/http/check
 }
 
 # The console's tasks and pages in a real browser.
 step_console() {
     ! is_brief || set -- -k test_login. -k test_events. -k test_queues.
-    NO_BUILD=1 scripts/console-pages "$@"
+    NO_BUILD=1 scripts/http/console-pages "$@"
 }
 
 # The samples in the README and the manual.
-step_samples() { NO_BUILD=1 scripts/samples; }
+step_samples() { NO_BUILD=1 scripts/clients/samples; }
 
 # The last release's samples and libraries work with this version.
 step_compatibility() {
     ! is_brief || set -- --brief
-    NO_BUILD=1 scripts/compatibility "$@"
+    NO_BUILD=1 scripts/compatibility/check "$@"
 }
 
 # What operators install: alert rules and dashboards, packages, the Helm chart.
-step_packages() { run_scripts monitoring packages chart; }
+step_packages() { run_scripts packaging/monitoring packaging/packages packaging/chart; }
 
 # The Helm chart and the Kubernetes guide against a real control plane.
-step_kubernetes() { run_scripts kubernetes; }
+step_kubernetes() { run_scripts packaging/kubernetes; }
 
 # The quick start outside the checkout: from the release archive, after `cargo install`, and from
 # the output of `cargo package`.
@@ -473,7 +473,7 @@ step_cargoinstall() { CARGO_TARGET_DIR=$CARGO_TARGET_DIR/install PROFILE=quick s
 step_crates() { scripts/dist/check crates; }
 
 # Three processes with the Compose files' environment, and what a user does next. Needs no Docker.
-step_compose() { NO_BUILD=1 scripts/compose-check; }
+step_compose() { NO_BUILD=1 scripts/packaging/compose-check; }
 
 need_docker() {
     have docker || unsupported 'docker is not installed'
@@ -484,7 +484,7 @@ need_docker() {
 # The same events through the cluster of docker-compose.yml, with an image made without a registry.
 step_composeflights() {
     need_docker
-    NO_BUILD=1 scripts/flights-check --compose --file "$(flights_file)"
+    NO_BUILD=1 scripts/faults/flights-check --compose --file "$(flights_file)"
 }
 
 # The committed protobuf code is what the generator writes.
@@ -495,23 +495,23 @@ step_fuzzbuild() { cargo check --quiet --manifest-path tests/fuzz/Cargo.toml; }
 
 step_defaults() {
     local seed
-    for seed in 1 $(is_brief || seq 2 8); do NO_BUILD=1 scripts/defaults --seed "$seed"; done
+    for seed in 1 $(is_brief || seq 2 8); do NO_BUILD=1 scripts/faults/defaults --seed "$seed"; done
 }
-step_shop() { run_scripts shop; }
-step_quotas() { run_scripts quotas; }
+step_shop() { run_scripts faults/shop; }
+step_quotas() { run_scripts measure/quotas; }
 step_httpclients() { run_scripts http/clients; }
 
 # Comparisons with other projects, and their own test suites.
-step_kafkadiff() { NO_BUILD=1 scripts/kafka-diff; }
-step_scenarios1() { NO_BUILD=1 scripts/kafka-diff scenarios --seeds 0..2; }
-step_scenarios2() { NO_BUILD=1 scripts/kafka-diff scenarios --seeds 2..4; }
-step_kafkasuites() { run_scripts kafka-suites; }
+step_kafkadiff() { NO_BUILD=1 scripts/kafka/diff; }
+step_scenarios1() { NO_BUILD=1 scripts/kafka/diff scenarios --seeds 0..2; }
+step_scenarios2() { NO_BUILD=1 scripts/kafka/diff scenarios --seeds 2..4; }
+step_kafkasuites() { run_scripts kafka/suites; }
 step_kafkacopy() {
-    run_scripts kafka-copy-check
-    NO_BUILD=1 scripts/kafka-copy-check --mirror
+    run_scripts kafka/copy-check
+    NO_BUILD=1 scripts/kafka/copy-check --mirror
 }
-step_ecosystem() { NO_BUILD=1 scripts/kafka-ecosystem streams connect mirror transactions-tool; }
-step_exactlyonce() { NO_BUILD=1 scripts/kafka-ecosystem streams-eos connect-eos flink flink-pooling; }
-step_migrations() { NO_BUILD=1 scripts/kafka-ecosystem streams-migration flink-migration; }
-step_schemasuites() { run_scripts schema-suites; }
-step_avro() { run_scripts avro-oracle; }
+step_ecosystem() { NO_BUILD=1 scripts/kafka/ecosystem streams connect mirror transactions-tool; }
+step_exactlyonce() { NO_BUILD=1 scripts/kafka/ecosystem streams-eos connect-eos flink flink-pooling; }
+step_migrations() { NO_BUILD=1 scripts/kafka/ecosystem streams-migration flink-migration; }
+step_schemasuites() { run_scripts kafka/schema-suites; }
+step_avro() { run_scripts kafka/avro-oracle; }

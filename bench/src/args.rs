@@ -46,10 +46,10 @@ pub(crate) enum Command {
     Schedules(SchedulesArgs),
     /// Compare the log engine with a bare loop that does the same I/O.
     Storage(StorageArgs),
-    /// Measure this or another broker with one load generator; scripts/compare starts the servers.
+    /// Measure this or another broker with one load generator; scripts/measure/compare starts the servers.
     #[cfg(feature = "compare")]
     Compare(crate::compare::CompareArgs),
-    /// Compare work queues with other brokers; scripts/compare --queues starts the servers.
+    /// Compare work queues with other brokers; scripts/measure/compare --queues starts the servers.
     #[cfg(feature = "compare")]
     CompareQueues(crate::compare::queues::QueuesArgs),
     /// Compare with other brokers; requires a build with `--features compare`.

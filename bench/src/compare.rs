@@ -1,6 +1,6 @@
 //! `bench compare`: measures one server with the load generator that all brokers share.
 //!
-//! `scripts/compare --sustained` starts the servers, lets them take turns, and reports the results.
+//! `scripts/measure/compare --sustained` starts the servers, lets them take turns, and reports the results.
 
 mod highwater;
 mod kafka;

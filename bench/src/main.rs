@@ -82,7 +82,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::CompareQueues(args) => return runtime()?.block_on(compare::queues::run(&args)),
         #[cfg(not(feature = "compare"))]
         Command::Compare => bail!(
-            "this build has no drivers for other brokers: use scripts/compare, or build with --features compare"
+            "this build has no drivers for other brokers: use scripts/measure/compare, or build with --features compare"
         ),
     };
     runtime()?.block_on(measure(kind, &load, &read_options, has_schema))

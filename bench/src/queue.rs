@@ -1,6 +1,6 @@
 //! `bench queue`: publishes to a queue's topic while workers receive and acknowledge the events.
 //!
-//! This is the Rust side of `scripts/compare --pubsub`, whose Go driver applies the same load.
+//! This is the Rust side of `scripts/measure/compare --pubsub`, whose Go driver applies the same load.
 //! docs/reference/performance.md describes the method.
 
 use std::collections::VecDeque;

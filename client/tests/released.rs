@@ -1,3 +1,3 @@
-//! The Rust samples of the last release's manual, which `scripts/compatibility` unpacks.
+//! The Rust samples of the last release's manual, which `scripts/compatibility/check` unpacks.
 
 include!(env!("HIGHWATER_RELEASED_TESTS"));

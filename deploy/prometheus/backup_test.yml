@@ -1,4 +1,4 @@
-# The backup alerts on Kubernetes. scripts/chart also runs these tests on the chart's PrometheusRule.
+# The backup alerts on Kubernetes. scripts/packaging/chart also runs these tests on the chart's PrometheusRule.
 rule_files: [rules.yml]
 evaluation_interval: 1m
 tests:

@@ -1,4 +1,4 @@
-# Tests the alerts and the dashboards' queries with the series of `metrics.compact`. scripts/monitoring runs it, and
+# Tests the alerts and the dashboards' queries with the series of `metrics.compact`. scripts/packaging/monitoring runs it, and
 # writes dashboards.yml. A test of the broker checks that it serves series with these names and labels.
 rule_files: [rules.yml, dashboards.yml]
 evaluation_interval: 1m

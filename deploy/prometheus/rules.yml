@@ -2,7 +2,7 @@
 # docs/guides/runbook.md has a runbook entry for each alert.
 # Use one scrape job per cluster: every rule keeps the `job` label to identify the cluster.
 # With `metrics.compact`, a series covers all partitions of a topic, and matches partition="".
-# Tested by scripts/monitoring.
+# Tested by scripts/packaging/monitoring.
 groups:
   - name: highwater-service
     rules:

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A MinIO server on loopback, with the bucket `events`. Source it after lib.sh.
+# A MinIO server on loopback, with the bucket `events`. Source it after common.sh.
 # MINIO names the binary. Otherwise micromamba installs conda-forge's build in the target directory.
 
 minio_pid=''

@@ -1,6 +1,6 @@
 //! `bench compare-queues`: measures work queues, with the sides taking turns.
 //!
-//! `scripts/compare --queues` starts the servers. docs/reference/performance.md describes the method.
+//! `scripts/measure/compare --queues` starts the servers. docs/reference/performance.md describes the method.
 
 mod backlog;
 mod filter;
@@ -42,7 +42,7 @@ pub(crate) struct QueuesArgs {
     /// server with each of the others.
     #[arg(long = "server", required = true, value_parser = parse_server)]
     servers: Vec<Server>,
-    /// The program that drives Kafka's share groups; see scripts/compare.d.
+    /// The program that drives Kafka's share groups; see scripts/measure/compare.d.
     #[arg(long)]
     java_share_group: Option<PathBuf>,
     /// Number of measured rounds, which follow a warm-up.

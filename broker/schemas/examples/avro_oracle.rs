@@ -1,4 +1,4 @@
-//! Highwater's side of `scripts/avro-oracle`: responds to each line of JSON with one line.
+//! Highwater's side of `scripts/kafka/avro-oracle`: responds to each line of JSON with one line.
 
 use std::error::Error;
 use std::io;

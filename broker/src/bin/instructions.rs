@@ -1,4 +1,4 @@
-//! Hot-path benchmarks whose instructions `scripts/instructions` counts under callgrind: building
+//! Hot-path benchmarks whose instructions `scripts/measure/instructions` counts under callgrind: building
 //! and validating a batch, appending to the log, fetching, and a proposal until it is applied.
 //!
 //! Only the work inside [`measured`] is counted. The results are in

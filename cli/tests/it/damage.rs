@@ -1,5 +1,5 @@
 //! The ways out of damage and conflicts: `cluster recover`, `cluster lost-events`, and the uploader's
-//! refusal to delete what its log lacks. `scripts/damage` tries every kind of file.
+//! refusal to delete what its log lacks. `scripts/faults/damage` tries every kind of file.
 
 use std::path::PathBuf;
 

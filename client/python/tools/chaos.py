@@ -1,4 +1,4 @@
-"""The library's worker in the combined workload; see scripts/chaos.d/combined/parcels.py."""
+"""The library's worker in the combined workload; see scripts/faults/chaos.d/combined/parcels.py."""
 
 import json
 import logging

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 /// Below the ephemeral range, so that no outgoing connection takes a stopped node's port, and below
-/// the ports of `scripts/lib.sh`, whose brokers run beside the tests.
+/// the ports of `scripts/lib/common.sh`, whose brokers run beside the tests.
 const PORTS: Range<u16> = 12_000..22_000;
 
 /// Returns a loopback address with an unused port that no other caller in this process gets.

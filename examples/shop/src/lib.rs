@@ -41,7 +41,7 @@
 //!
 //! # Running it
 //!
-//! Run `docker compose --profile shop up` in the repository root, or `scripts/shop`, which also
+//! Run `docker compose --profile shop up` in the repository root, or `scripts/faults/shop`, which also
 //! injects failures.
 
 pub mod events;

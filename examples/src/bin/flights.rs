@@ -1,6 +1,6 @@
 //! `flights`: publishes flights, reads them back, and checks the recorded history.
 //!
-//! `scripts/demo` and `scripts/flights-check` start the brokers, and pass a `--midway` command that
+//! `scripts/demo` and `scripts/faults/flights-check` start the brokers, and pass a `--midway` command that
 //! may kill one.
 
 use std::collections::BTreeMap;

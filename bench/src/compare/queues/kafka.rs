@@ -1,4 +1,4 @@
-//! Kafka's share groups, through `scripts/compare.d/ShareGroupRate.java`.
+//! Kafka's share groups, through `scripts/measure/compare.d/ShareGroupRate.java`.
 //!
 //! The program first prints its client's name and version. For each input line `SERVER TOPIC
 //! EVENT_BYTES FILL_SECONDS EVENTS_MAX WORKERS PREFETCH`, it fills a new topic, drains it, and

@@ -1,6 +1,6 @@
 //! Avro schemas, with the behaviour of Avro's Java library (ADR 56).
 //!
-//! `scripts/avro-oracle` compares this module with that library.
+//! `scripts/kafka/avro-oracle` compares this module with that library.
 
 mod attributes;
 mod compatibility;

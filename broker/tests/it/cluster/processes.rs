@@ -398,7 +398,8 @@ pub(crate) async fn run_until_exit(
 
 /// Returns the broker of a released commit.
 pub(crate) fn released_broker(release: &str) -> PathBuf {
-    let releases = std::env::var_os("HIGHWATER_RELEASES")
-        .expect("set HIGHWATER_RELEASES to the directory that scripts/releases prints");
+    let releases = std::env::var_os("HIGHWATER_RELEASES").expect(
+        "set HIGHWATER_RELEASES to the directory that scripts/compatibility/releases prints",
+    );
     Path::new(&releases).join(release).join("broker")
 }

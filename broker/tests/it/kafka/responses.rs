@@ -1,5 +1,5 @@
 //! Details of responses that clients rely on. These are regression tests for differences from
-//! Apache Kafka that `scripts/kafka-diff` found.
+//! Apache Kafka that `scripts/kafka/diff` found.
 
 use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,

@@ -1,6 +1,6 @@
 //! Runs the Rust samples of docs/guides.
 //!
-//! `scripts/samples` checks that this file contains the lines of each sample. Setup and assertions
+//! `scripts/clients/samples` checks that this file contains the lines of each sample. Setup and assertions
 //! may stand between them, and rustfmt is off where it would change them.
 
 use std::convert::Infallible;

@@ -1,5 +1,5 @@
 //! Runs the tutorial's program, and checks that docs/tutorial/rust-services.md contains each piece
-//! verbatim. `scripts/tutorial` runs the page's shell commands.
+//! verbatim. `scripts/clients/tutorial` runs the page's shell commands.
 #![expect(dead_code, reason = "the tests do not call the tutorial's `main`")]
 
 // piece: events

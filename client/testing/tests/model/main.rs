@@ -13,7 +13,7 @@
 //! | `coverage` | how often each case occurred |
 //!
 //! A seed fixes the scenario but not the thread schedule, so a race may need several replays.
-//! `scripts/simulate --group workers` runs more seeds.
+//! `scripts/faults/simulate --group workers` runs more seeds.
 
 mod coverage;
 mod driver;
@@ -64,7 +64,7 @@ async fn workers_never_lose_stall_or_repeat_a_job() {
                 let seed = scenario.seed;
                 println!("seed {seed} fails: {why}\n{scenario}");
                 println!(
-                    "replay it with: scripts/simulate --group workers --seeds 1 --first {seed}\n"
+                    "replay it with: scripts/faults/simulate --group workers --seeds 1 --first {seed}\n"
                 );
                 failed.push(seed);
             }

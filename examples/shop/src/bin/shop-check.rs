@@ -1,4 +1,4 @@
-//! Places orders while `scripts/shop` injects failures, then verifies the stores with
+//! Places orders while `scripts/faults/shop` injects failures, then verifies the stores with
 //! `highwater_shop::verify`.
 
 use std::path::PathBuf;

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::Simulation;
 use crate::replica::simulation::{Counters, env_or};
 
-/// The default number of seeds. `scripts/simulate` runs more.
+/// The default number of seeds. `scripts/faults/simulate` runs more.
 const SEEDS: u64 = 30;
 /// For how long a run injects faults. The cluster's timers take minutes, so it ignores the
 /// `HIGHWATER_SIMULATION_SECONDS` of the other simulators.
@@ -78,7 +78,7 @@ fn cluster_looks_after_itself_under_any_fault() {
             Ok(simulation) => sum.add_all(&simulation.world.counters),
             Err(why) => {
                 println!(
-                    "{why}\nseed {seed} fails; replay it with: scripts/simulate --group cluster --seeds 1 --first {seed}\n"
+                    "{why}\nseed {seed} fails; replay it with: scripts/faults/simulate --group cluster --seeds 1 --first {seed}\n"
                 );
                 failed.push(seed);
             }

@@ -7,11 +7,11 @@ use super::groups::MAIN_GROUP;
 use super::plan::{Counters, EXPECTED, FaultEvent, Faults, InjectedBug};
 use super::{Feature, Subject, World};
 
-/// The default number of seeds. CI and `scripts/simulate` run more.
+/// The default number of seeds. CI and `scripts/faults/simulate` run more.
 const SEEDS: u64 = 10;
 /// A feature runs this many times fewer seeds, because it has several Raft groups and takes longer.
 const FEATURE_SEEDS_DIVISOR: u64 = 10;
-/// The default simulated duration of a run. `scripts/simulate` overrides it.
+/// The default simulated duration of a run. `scripts/faults/simulate` overrides it.
 const SECONDS: u64 = 60;
 /// Minimum runs for checking event frequencies. Fewer may miss a kind of fault by chance.
 const FREQUENCY_CHECK_RUNS_MIN: u64 = 10;
@@ -30,7 +30,7 @@ pub enum Workload {
 
 /// A kind of simulation.
 pub struct Runs {
-    /// The value for `scripts/simulate --group`.
+    /// The value for `scripts/faults/simulate --group`.
     pub group: &'static str,
     pub workload: fn() -> Workload,
     /// Expected events per simulated hour, in addition to `EXPECTED`. For a feature, whose few runs
@@ -67,7 +67,7 @@ impl Runs {
                 Ok(world) => sum.add_all(&world.counters),
                 Err(why) => {
                     println!(
-                        "{why}\nseed {seed} fails; replay it with: scripts/simulate --group {group} --seeds 1 --first {seed} --seconds {seconds}\n"
+                        "{why}\nseed {seed} fails; replay it with: scripts/faults/simulate --group {group} --seeds 1 --first {seed} --seconds {seconds}\n"
                     );
                     failed.push(seed);
                 }

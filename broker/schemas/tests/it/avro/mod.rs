@@ -1,4 +1,4 @@
-//! Avro schemas. `scripts/avro-oracle` compares many more with the Java library.
+//! Avro schemas. `scripts/kafka/avro-oracle` compares many more with the Java library.
 
 mod compatibility;
 mod decoding;

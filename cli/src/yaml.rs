@@ -44,4 +44,15 @@ mod tests {
             assert_eq!(serde_saphyr::from_str::<serde_json::Value>(&yaml).unwrap(), data);
         }
     }
+
+    #[test]
+    fn characters_that_yaml_forbids_are_escaped() {
+        for character in ['\u{feff}', '\u{fffe}', '\u{ffff}', '\u{85}', '\u{7f}'] {
+            for text in [format!("{character}a"), format!("a\u{202e}{character}")] {
+                let yaml = to_string(&text).unwrap();
+                assert!(!yaml.contains(character), "{yaml:?}");
+                assert_eq!(serde_saphyr::from_str::<String>(&yaml).unwrap(), text);
+            }
+        }
+    }
 }

@@ -115,6 +115,8 @@ fn topic_settings_page_is_current() {
         (name.to_owned(), vec![format!("`{name}`"), default, values.into(), meaning.into()])
     };
     let own = TOPIC_KEYS.iter().map(|it| row(it.name, it.default_value, it.bounds, it.description));
+    let mut own = Vec::from_iter(own);
+    own.sort();
     let tiering = topic_config::settings(&BTreeMap::new(), 1)
         .into_iter()
         .filter(|it| it.name.starts_with("remote.") || it.name.starts_with("local."))
@@ -123,5 +125,5 @@ fn topic_settings_page_is_current() {
             row(&it.name, &it.value, values, it.description)
         });
     let columns = ["setting", "default", "values", "meaning"];
-    check_page("topic-settings.md", &columns, own.chain(tiering));
+    check_page("topic-settings.md", &columns, own.into_iter().chain(tiering));
 }

@@ -188,7 +188,7 @@ async fn request_quota_delays_transaction_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn permissions_are_kafkas_acls_and_text_for_released_clients() {
+async fn permissions_are_kafkas_acls() {
     const TRANSACTIONAL_ID: i8 = 5;
     const ANY: i8 = 1;
     const LITERAL: i8 = 3;
@@ -225,14 +225,11 @@ async fn permissions_are_kafkas_acls_and_text_for_released_clients() {
     let permissions: Vec<String> = listed.rights.iter().map(ToString::to_string).collect();
     assert_eq!(permissions, ["publish transaction billing-*", "see transaction mail"]);
     assert_eq!(listed.other_rights, [""; 0]);
-    let mut released = AccessServiceClient::new(secured.broker.clients().channel());
-    let response = released.list_users(with_key(&root, v1::ListUsersRequest {})).await.unwrap();
+    let mut stub = AccessServiceClient::new(secured.broker.clients().channel());
+    let response = stub.list_users(with_key(&root, v1::ListUsersRequest {})).await.unwrap();
     let billing = response.into_inner().users.pop().unwrap();
-    let rules = ["WRITE on transactional id billing-*", "DESCRIBE on transactional id mail"];
-    assert_eq!(
-        (billing.rights, billing.other_rights),
-        (Vec::new(), rules.map(String::from).into())
-    );
+    let kinds = Vec::from_iter(billing.rights.iter().map(v1::Right::kind));
+    assert_eq!((kinds, billing.other_rights), (vec![v1::ResourceKind::Transaction; 2], Vec::new()));
 
     let narrower: Right = "publish transaction billing-1".parse().unwrap();
     assert!(admin.explain(Some("billing"), &narrower).await.unwrap().is_allowed);

@@ -277,19 +277,25 @@ fn split_and_recover(
     nodes.kill(&[1, 2]);
     copy_dir(&snapshot, &nodes.data_dirs[2]);
     nodes.restart(&[0, 2], second);
-    if is_restored_node_down {
-        // Only what node 1 has stored shows that the old copy has run.
-        nodes.kill(&[0, 2]);
-        nodes.restart(&[0, 1], || nodes.until_output("cluster health", "conflict"));
-    }
-    nodes.restart(&[if is_restored_node_down { 2 } else { 1 }], || {
-        nodes.until_output("cluster health", "cluster recover --all");
+    let has_conflict = || nodes.until_output("cluster health", "cluster recover --all");
+    let recover = || {
+        has_conflict();
         nodes.runtime.block_on(until("the recovery", || async {
             let outputs = ["cluster recover --all", "cluster health"].map(|it| nodes.run(it));
             println!("{outputs:?}");
             outputs[1].status.success()
         }));
-    });
+    };
+    if is_restored_node_down {
+        // Only what node 1 has stored shows that the old copy has run.
+        nodes.kill(&[0, 2]);
+        nodes.restart(&[0, 1], || {
+            has_conflict();
+            nodes.restart(&[2], recover);
+        });
+    } else {
+        nodes.restart(&[1], recover);
+    }
     nodes.run_ok("cluster health --wait");
 }
 

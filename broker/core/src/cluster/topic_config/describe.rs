@@ -156,6 +156,7 @@ mod tests {
     #[test]
     fn every_broker_name_belongs_to_a_setting() {
         let with_default = settings(&BTreeMap::new(), 1).into_iter().filter_map(|it| it.default);
-        assert_eq!(with_default.count(), BROKER_NAMES.len());
+        let own = TOPIC_KEYS.iter().filter_map(|it| it.broker_name);
+        assert_eq!(with_default.count(), own.count() + BROKER_NAMES.len());
     }
 }

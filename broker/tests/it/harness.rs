@@ -27,21 +27,13 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 use tonic_types::StatusExt;
 
-/// The partitions of each internal topic: one for each node of a cluster. More take long to create.
-const INTERNAL_PARTITIONS: u32 = 3;
-
 /// Returns a configuration with small internal topics, and short Raft ticks for fast elections.
 pub(crate) fn quick_config(dir: &TempDir) -> Config {
-    // The tests share one process, so its limit on open files must suffice for many brokers.
-    highwater_broker::open_files::raise_limit();
-    let mut config = Config::in_process(dir.path());
+    let mut config = highwater_testing::direct::config(dir.path());
     config.raft.tick_ms = 10;
     // Tests that count syncs must not depend on the number of cores.
     config.node_workers = Some(1);
     config.node.shutdown_ms_max = 2_000;
-    config.groups.offsets_partitions = INTERNAL_PARTITIONS;
-    config.transactions.partitions = INTERNAL_PARTITIONS;
-    config.schedules.partitions = INTERNAL_PARTITIONS;
     config
 }
 

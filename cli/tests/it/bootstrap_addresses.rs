@@ -32,7 +32,7 @@ async fn map_ports(nodes: &Nodes) -> (Vec<Proxy>, String) {
 fn cli(nodes: &Nodes, servers: &str, timeout: &str, arguments: &[&str]) -> Output {
     let arguments = [&["--server", servers, "--timeout", timeout], arguments].concat();
     tokio::task::block_in_place(|| {
-        crate::cluster::produce(nodes.dir.path(), &arguments, b"hello\n")
+        crate::cluster::produce(nodes.data_dir(0), &arguments, b"hello\n")
     })
 }
 
@@ -120,9 +120,9 @@ async fn node_that_is_down_is_reported_as_unreachable_and_not_as_forwarded() {
     let client = Client::connect(&first).await.unwrap();
     nodes.create_topic("orders").await;
     let partitions = client.admin().get_topic("orders").await.unwrap().partitions;
-    let last = nodes.brokers[2].node().id();
+    let last = nodes.broker(2).node().id();
     let lost = partitions.iter().find(|partition| partition.replicas == [last]).unwrap();
-    soon("stopping", nodes.brokers[2].stop()).await;
+    soon("stopping", nodes.broker(2).stop()).await;
     let output =
         cli(&nodes, &first, "3s", &["produce", "orders", "-p", &lost.partition.to_string()]);
     let message = stderr(&output);
@@ -173,7 +173,7 @@ async fn other_cluster_at_the_advertised_address_is_never_used() {
     for _ in 0..2 {
         admin.create_topic(NewTopic::new("orders")).await.unwrap_err();
     }
-    assert!(other.brokers[0].node().shared_view().topics.values().next().is_none());
+    assert!(other.broker(0).node().shared_view().topics.values().next().is_none());
     ports[0].reset(nodes.addresses());
     until("the client reconnecting", || async { admin.cluster_info().await.is_ok() }).await;
 }

@@ -1,24 +1,13 @@
 //! A test fixture that runs CLI commands against an in-process broker.
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use highwater_broker::config::Config;
 use highwater_broker::{Broker, BrokerOptions};
 
 use crate::{cli, stderr, stdout};
-
-/// Returns a configuration whose internal topics are small, and therefore quick to create.
-pub(crate) fn config(data_dir: PathBuf) -> Config {
-    // The tests share one process, so its limit on open files must suffice for many brokers.
-    highwater_broker::open_files::raise_limit();
-    let mut config = Config::in_process(data_dir);
-    config.groups.offsets_partitions = 3;
-    config.transactions.partitions = 3;
-    config.schedules.partitions = 3;
-    config
-}
 
 /// A single broker, with a temporary directory for its data and the CLI's configuration.
 pub(crate) struct Cluster {
@@ -44,7 +33,7 @@ impl Cluster {
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         let dir = tempfile::tempdir().expect("a directory");
         let broker = runtime.block_on(async {
-            let mut config = config(dir.path().join("data"));
+            let mut config = highwater_testing::direct::config(&dir.path().join("data"));
             change(&mut config);
             let broker = Broker::start_with(config, options).await;
             let broker = broker.expect("the broker starts");

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::event_json::http;
 use crate::nodes::Nodes;
-use crate::recover::copy_dir;
+use crate::nodes::copy_dir;
 use crate::{cli, stderr, stdout, tiered};
 
 impl Nodes {

@@ -1,12 +1,11 @@
 //! Several nodes in this process, and the commands that a test runs against them.
 
 use std::path::{Path, PathBuf};
-use std::process::Output;
+use std::process::{Command, Output};
 
 use highwater_testing::{Config, until};
 
 use crate::cluster::produce;
-use crate::recover::start_with;
 use crate::{cli, stdout};
 
 pub(crate) struct Nodes {
@@ -22,7 +21,9 @@ impl Nodes {
         configure: impl Fn(&mut Config) + Send + Sync + 'static,
     ) -> Self {
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let (cluster, data_dirs) = runtime.block_on(start_with(count, configure));
+        let builder = highwater_testing::Cluster::builder().nodes(count).configure(configure);
+        let cluster = runtime.block_on(builder.start());
+        let data_dirs = cluster.data_dirs();
         Self { runtime, cluster, data_dirs, dir: tempfile::tempdir().unwrap() }
     }
 
@@ -76,4 +77,10 @@ impl Nodes {
             meanwhile();
         });
     }
+}
+
+/// Replaces `to` with a copy of `from`.
+pub(crate) fn copy_dir(from: &Path, to: &Path) {
+    _ = std::fs::remove_dir_all(to);
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
 }

@@ -1,15 +1,13 @@
 //! `cluster recover --all`, when nodes are lost, restored or only stopped.
 
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
-use std::sync::mpsc;
+use std::process::Output;
 use std::time::Duration;
 
 use highwater_testing::until;
 use serde_json::Value;
 
 use crate::cluster::produce;
-use crate::nodes::Nodes;
+use crate::nodes::{Nodes, copy_dir};
 use crate::{cli, stderr, stdout};
 
 #[test]
@@ -152,34 +150,12 @@ fn retention_waits_for_a_majority_that_confirms_the_topics_settings() {
     until_deleted("retention resumes");
 }
 
-/// Starts a cluster, and returns its data directories too.
-pub(crate) async fn start_with_dirs(nodes: usize) -> (highwater_testing::Cluster, Vec<PathBuf>) {
-    start_with(nodes, |_| {}).await
-}
-
-pub(crate) async fn start_with(
-    nodes: usize,
-    configure: impl Fn(&mut highwater_broker::config::Config) + Send + Sync + 'static,
-) -> (highwater_testing::Cluster, Vec<PathBuf>) {
-    let (sender, dirs) = mpsc::channel();
-    let builder = highwater_testing::Cluster::builder().nodes(nodes).configure(move |config| {
-        configure(config);
-        sender.send(config.node.data_dir.clone()).expect("open");
-    });
-    (builder.start().await, dirs.try_iter().collect())
-}
-
-/// Replaces `to` with a copy of `from`.
-pub(crate) fn copy_dir(from: &Path, to: &Path) {
-    _ = std::fs::remove_dir_all(to);
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
-}
-
 #[test]
 fn one_command_recovers_a_cluster_that_was_restored_from_snapshots_of_different_times() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let dir = tempfile::tempdir().expect("a directory");
-    let (cluster, data_dirs) = runtime.block_on(start_with_dirs(3));
+    let cluster = runtime.block_on(highwater_testing::Cluster::start(3));
+    let data_dirs = cluster.data_dirs();
     runtime.block_on(cluster.create_topic("orders", 1));
     let servers = cluster.servers();
     let arguments = |line: &'static str| -> Vec<&str> {
@@ -259,7 +235,8 @@ fn empty_replica_is_chosen_only_once_the_stopped_node_is_removed() {
 fn one_command_recovers_deleted_directories_and_reports_their_events_as_lost() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let dir = tempfile::tempdir().expect("a directory");
-    let (cluster, data_dirs) = runtime.block_on(start_with_dirs(1));
+    let cluster = runtime.block_on(highwater_testing::Cluster::start(1));
+    let data_dirs = cluster.data_dirs();
     runtime.block_on(cluster.create_topic("orders", 16));
     let servers = cluster.servers();
     let arguments = |line: &'static str| -> Vec<&str> {
@@ -299,7 +276,8 @@ fn one_command_recovers_deleted_directories_and_reports_their_events_as_lost() {
 fn simultaneous_commands_recover_each_partition_once() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let dir = tempfile::tempdir().expect("a directory");
-    let (cluster, data_dirs) = runtime.block_on(start_with_dirs(3));
+    let cluster = runtime.block_on(highwater_testing::Cluster::start(3));
+    let data_dirs = cluster.data_dirs();
     let servers = cluster.servers();
     let run_on = |servers: &str, line: &str| {
         let options = ["--server", servers, "--timeout", "60s"];
@@ -367,7 +345,8 @@ fn recovery_is_rejected_on_a_node_that_has_not_yet_heard_of_the_previous_one() {
 fn copy_that_an_earlier_recovery_gave_up_returns_with_a_warning() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let dir = tempfile::tempdir().expect("a directory");
-    let (cluster, data_dirs) = runtime.block_on(start_with_dirs(1));
+    let cluster = runtime.block_on(highwater_testing::Cluster::start(1));
+    let data_dirs = cluster.data_dirs();
     runtime.block_on(cluster.create_topic("orders", 1));
     let servers = cluster.servers();
     let arguments = |line: &'static str| -> Vec<&str> {

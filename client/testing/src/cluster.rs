@@ -361,6 +361,12 @@ impl Cluster {
         &self.node(index).faults
     }
 
+    /// Returns the brokers' data directories, by index.
+    #[doc(hidden)]
+    pub fn data_dirs(&self) -> Vec<std::path::PathBuf> {
+        self.nodes.iter().map(|node| node.config.node.data_dir.clone()).collect()
+    }
+
     /// Makes every broker fail `call` on `topic` with the given error, until
     /// [`Cluster::clear_errors`].
     ///

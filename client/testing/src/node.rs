@@ -37,7 +37,7 @@ impl Drop for Process {
 /// A test broker's address and data directory, which persist across restarts, and its current
 /// process.
 pub(crate) struct Node {
-    config: Config,
+    pub(crate) config: Config,
     clock: Arc<TestClock>,
     injected_errors: Arc<InjectedErrors>,
     process: tokio::sync::Mutex<Option<Process>>,

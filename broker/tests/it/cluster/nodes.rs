@@ -1,19 +1,18 @@
-//! A test harness for an in-process cluster whose nodes restart on the same directories and ports.
+//! An in-process cluster whose nodes restart on the same ports.
 
+use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_broker::cluster::FEATURE_LEVEL;
+use highwater_broker::Broker;
 use highwater_broker::config::Config;
 use highwater_broker::replica::{PartitionHandle, PartitionStatus};
-use highwater_broker::{Broker, BrokerOptions, StartError};
 use highwater_client::Client;
 use highwater_proto::batch::{BatchBuilder, Compression};
 use highwater_proto::v1;
 use highwater_storage::DiskSpace;
-use highwater_testing::free_address;
-use tempfile::TempDir;
+use highwater_testing::{direct, free_address};
 
 use super::fixed_space::FixedSpaceDisk;
 use crate::clock::SettableClock;
@@ -33,52 +32,47 @@ pub(crate) fn index_of(node_id: u64) -> usize {
     usize::try_from(node_id - 1).unwrap()
 }
 
-/// The nodes of one cluster. The node at index `n` of the seed list has the id `n + 1`.
+/// Three nodes with clocks that a test can set, and the gRPC calls that tests make of them.
 pub(crate) struct Nodes {
-    brokers: Vec<Option<Broker>>,
-    /// The highest feature level that each node advertises.
-    levels: Vec<u32>,
+    nodes: direct::Nodes,
     clocks: Vec<Arc<SettableClock>>,
-    /// The space that each node's disk reports, if not the machine's.
-    spaces: Vec<Option<DiskSpace>>,
-    configs: Vec<Config>,
-    dirs: Vec<TempDir>,
 }
 
-impl Drop for Nodes {
-    /// Stops the nodes' threads before their directories are deleted. A graceful stop would take
-    /// much longer: the last node waits in vain for a follower to take over its leaderships.
-    fn drop(&mut self) {
-        // After a failure, a stuck thread must not hide the panic.
-        if !std::thread::panicking() {
-            self.running().for_each(Broker::abandon);
-        }
+impl Deref for Nodes {
+    type Target = direct::Nodes;
+
+    fn deref(&self) -> &direct::Nodes {
+        &self.nodes
+    }
+}
+
+impl DerefMut for Nodes {
+    fn deref_mut(&mut self) -> &mut direct::Nodes {
+        &mut self.nodes
     }
 }
 
 impl Nodes {
     /// Configures three nodes without starting them. Each has a different number of workers.
     pub(crate) fn prepare(change: impl Fn(&mut Config)) -> Self {
-        let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
-        let dirs: Vec<TempDir> = seeds.iter().map(|_| tempfile::tempdir().unwrap()).collect();
-        let config = |((dir, seed), workers): ((&TempDir, &String), usize)| {
-            let mut config = quick_config(dir);
-            config.node_workers = Some(workers);
+        let nodes = direct::Nodes::prepare(3, |index, config| {
+            config.node_workers = Some([2, 1, 3][index]);
+            config.node.shutdown_ms_max = 2_000;
             config.raft.tick_ms = 30;
             config.cluster_finalize_after_ms = 0;
             // A test that runs slowly must not find its partitions moved.
             config.cluster_balance_check_ms = 86_400_000;
-            config.node.seeds = seeds.clone();
-            config.listen.internal = seed.clone();
             config.listen.client = free_address();
-            change(&mut config);
-            config
-        };
-        let configs = dirs.iter().zip(&seeds).zip([2, 1, 3]).map(config).collect();
-        let levels = vec![FEATURE_LEVEL; seeds.len()];
-        let clocks = seeds.iter().map(|_| Arc::default()).collect();
-        let brokers = seeds.iter().map(|_| None).collect();
-        Self { brokers, levels, clocks, spaces: vec![None; seeds.len()], configs, dirs }
+            change(config);
+        });
+        let mut nodes = Self { nodes, clocks: Vec::new() };
+        (0..3).for_each(|index| nodes.add_clock(index));
+        nodes
+    }
+
+    fn add_clock(&mut self, index: usize) {
+        let clock = Arc::clone(self.clocks.push_mut(Arc::default()));
+        self.change_options(index, move |options| options.clock = clock.clone());
     }
 
     /// Starts three nodes and waits until they are ready.
@@ -91,18 +85,9 @@ impl Nodes {
     /// Configures an empty node that is not a seed, so that it joins when started. Returns its
     /// index.
     pub(crate) fn prepare_extra_node(&mut self) -> usize {
-        let dir = tempfile::tempdir().unwrap();
-        let mut config = self.configs[0].clone();
-        config.node.data_dir = dir.path().to_owned();
-        config.listen.internal = free_address();
-        config.listen.client = free_address();
-        self.brokers.push(None);
-        self.levels.push(FEATURE_LEVEL);
-        self.clocks.push(Arc::default());
-        self.spaces.push(self.spaces[0]);
-        self.configs.push(config);
-        self.dirs.push(dir);
-        self.brokers.len() - 1
+        let index = self.add();
+        self.add_clock(index);
+        index
     }
 
     /// Adds a node with the next id and waits until it is ready. Returns its index.
@@ -119,100 +104,21 @@ impl Nodes {
         assert_eq!(self.broker(index).node().id(), index as u64 + 1);
     }
 
-    /// Starts the stopped nodes and waits until all are ready.
-    pub(crate) async fn run_all(&mut self) {
-        for index in 0..self.brokers.len() {
-            if self.brokers[index].is_none() {
-                self.run(index).await;
-            }
-        }
-        self.all_ready().await;
-    }
-
-    pub(crate) async fn all_ready(&self) {
-        for broker in self.running() {
-            soon("readiness", broker.wait_ready()).await;
-        }
-    }
-
-    /// Starts a node without waiting for it to be ready.
-    pub(crate) async fn run(&mut self, index: usize) {
-        // A child of another test holds this process's old sockets until it executes its program.
-        let is_in_use = |error: &StartError| error.to_string().contains("in use by another");
-        let start = async {
-            loop {
-                match self.try_run(index).await {
-                    Err(error) if is_in_use(&error) => tokio::time::sleep(RETRY_BACKOFF).await,
-                    started => return started.unwrap(),
-                }
-            }
-        };
-        soon("the node's start", start).await;
-    }
-
-    pub(crate) async fn try_run(&mut self, index: usize) -> Result<(), StartError> {
-        assert!(self.brokers[index].is_none(), "the node is already running");
-        let mut options = BrokerOptions {
-            feature_level: self.levels[index],
-            clock: self.clocks[index].clone(),
-            ..BrokerOptions::default()
-        };
-        if let Some(space) = self.spaces[index] {
-            options.disk = Arc::new(FixedSpaceDisk::new(space));
-        }
-        let broker = Broker::start_with(self.configs[index].clone(), options).await?;
-        self.brokers[index] = Some(broker);
-        Ok(())
-    }
-
     /// Sets the feature level that a node advertises from its next start, to simulate another
     /// version.
     pub(crate) fn set_level(&mut self, index: usize, level: u32) {
-        self.levels[index] = level;
+        self.change_options(index, move |options| options.feature_level = level);
     }
 
     /// Sets the space that a node's disk reports from its next start.
     pub(crate) fn set_space(&mut self, index: usize, space: DiskSpace) {
-        self.spaces[index] = Some(space);
+        self.change_options(index, move |options| {
+            options.disk = Arc::new(FixedSpaceDisk::new(space))
+        });
     }
 
     pub(crate) fn clock(&self, index: usize) -> &SettableClock {
         &self.clocks[index]
-    }
-
-    /// Stops a node and keeps its data directory.
-    pub(crate) async fn stop(&mut self, index: usize) {
-        let broker = self.brokers[index].take().expect("the node is running");
-        soon("stopping", broker.stop()).await;
-    }
-
-    /// Stops all running nodes concurrently.
-    pub(crate) async fn stop_all(&mut self) {
-        let running: Vec<Broker> = self.brokers.iter_mut().filter_map(Option::take).collect();
-        soon("stopping", futures::future::join_all(running.iter().map(Broker::stop))).await;
-    }
-
-    /// Gives a stopped node an empty data directory.
-    pub(crate) fn wipe(&mut self, index: usize) {
-        assert!(self.brokers[index].is_none(), "the node must be stopped");
-        self.dirs[index] = tempfile::tempdir().unwrap();
-        self.configs[index].node.data_dir = self.dirs[index].path().to_owned();
-    }
-
-    pub(crate) fn broker(&self, index: usize) -> &Broker {
-        self.brokers[index].as_ref().expect("the node is running")
-    }
-
-    pub(crate) fn running(&self) -> impl Iterator<Item = &Broker> + Clone {
-        self.brokers.iter().flatten()
-    }
-
-    pub(crate) fn config(&mut self, index: usize) -> &mut Config {
-        &mut self.configs[index]
-    }
-
-    pub(crate) fn seeds(&self) -> Vec<String> {
-        self.configs[0].node.seeds.clone()
     }
 
     pub(crate) fn clients(&self, index: usize) -> Clients {
@@ -281,7 +187,7 @@ impl Nodes {
 
     /// Returns the directory of a Raft group's replica on a node.
     pub(crate) fn group_dir(&self, index: usize, group: u64) -> PathBuf {
-        self.configs[index].node.data_dir.join("groups").join(group.to_string())
+        self.data_dir(index).join("groups").join(group.to_string())
     }
 
     /// Returns the Raft group ids of a topic's partitions, from the first running node.
@@ -320,7 +226,7 @@ impl Nodes {
     /// Waits until a Raft group has one leader that all running nodes agree on. Returns its index.
     pub(crate) async fn leader(&self, group: u64) -> usize {
         let agreed_leader = || {
-            let running = (0..self.brokers.len()).filter(|index| self.brokers[*index].is_some());
+            let running = self.running_indexes();
             let mut leaders = running.clone().filter(|index| {
                 let replica = self.broker(*index).node().replica(group);
                 replica.is_some_and(|replica| replica.is_leader())

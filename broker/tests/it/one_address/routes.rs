@@ -57,7 +57,7 @@ async fn advertised_addresses_may_lead_to_another_node_or_cluster() {
     to_first.reset(Mode::Connections(vec![nodes.addresses()[0]]));
     nodes.create_topic("orders").await;
     use_every_node(&nodes.addresses()[0].to_string(), &nodes, "orders").await;
-    let (_, metrics) = crate::harness::http_get(other.brokers[0].http_addr(), "/metrics").await;
+    let (_, metrics) = crate::harness::http_get(other.broker(0).http_addr(), "/metrics").await;
     let calls = metrics.lines().filter(|line| line.starts_with("highwater_requests_total{"));
     let calls: Vec<&str> = calls.filter(|line| !line.ends_with(" 0")).collect();
     assert!(!calls.is_empty() && calls.iter().all(|it| it.contains("Health/Check")), "{calls:?}");

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::runs::copy_format_1_fixture;
 use super::{assert_exit, backup_path, create, files, publish};
 use crate::cluster::{Cluster, produce};
-use crate::recover::{copy_dir, start_with_dirs};
+use crate::nodes::copy_dir;
 use crate::{cli, stderr, stdout};
 
 /// Prunes with a rule, and returns the runs that stay, and the reasons of the protected ones.
@@ -52,7 +52,8 @@ fn rebuilt_cluster_neither_displaces_nor_hides_the_lost_one() {
 fn run_with_lost_events_is_kept_and_named_after_the_partition_has_outgrown_it() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let dir = tempfile::tempdir().expect("a directory");
-    let (cluster, data_dirs) = runtime.block_on(start_with_dirs(1));
+    let cluster = runtime.block_on(highwater_testing::Cluster::start(1));
+    let data_dirs = cluster.data_dirs();
     let (server, snapshot) = (cluster.servers(), dir.path().join("snapshot"));
     let path = dir.path().join("backup").to_str().expect("a UTF-8 path").to_owned();
     let run = |arguments: &[&str]| cli(dir.path(), &[&["--server", &server], arguments].concat());

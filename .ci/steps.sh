@@ -15,7 +15,7 @@ fi
 quick_tier=(fmt lists scripts clippy lints unit)
 # What follows the builds in the default and the full tier.
 checks=(
-    rebuilds test portable machine upgrade
+    rebuilds test cluster portable machine upgrade
     samples libraries objectstorage storeddata packages compatibility archive compose console http
     flights powerloss defaults chaos combined kafka composeflights
     scripts typescript deny advisories patch clippy doc instructions
@@ -37,8 +37,8 @@ lanes=(
     # The steps up to `packages` install tools that the fault runs share.
     '+build +release samples libraries objectstorage storeddata packages console http compatibility'
     # The combined workload needs two processors. Beside other steps, its nodes report `node_starved`.
-    '+test +packages chaos +kafka +compatibility combined'
-    '+test +packages flights powerloss defaults kafka'
+    '+cluster +packages chaos +kafka +compatibility combined'
+    '+cluster +packages flights powerloss defaults kafka'
     # It takes less time than the build. In an idle lane it would starve, and then run alone.
     '+tools clippy'
     '+kafka kafkacopy kafkadiff scenarios1 scenarios2'
@@ -238,13 +238,15 @@ step_rebuilds() {
     done
 }
 
-# The README's command. The simulators start at another seed than by default.
-step_test() {
+# Runs one of the README's commands. The simulators start at another seed than by default.
+readme_tests() {
     export HIGHWATER_SIMULATION_FIRST=1000
     is_brief || export HIGHWATER_SIMULATION_SEEDS=${SIMULATION_SEEDS:-30} \
         HIGHWATER_ACCESS_SEEDS=0..2 HIGHWATER_BACKUP_SEEDS=0..3 HIGHWATER_LOG_CASES=4000
-    RUST_TEST_THREADS=$test_threads cargo test --workspace --locked --no-fail-fast
+    RUST_TEST_THREADS=$test_threads cargo --locked "$1"
 }
+step_test() { readme_tests test-quick; }
+step_cluster() { readme_tests test-cluster; }
 
 # Large-scale tests, and those that wait for a long timeout.
 step_slow() { RUST_TEST_THREADS=$test_threads run_ignored 'more time'; }

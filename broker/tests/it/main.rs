@@ -7,7 +7,7 @@ mod admin_socket;
 mod bad_input;
 mod certs;
 mod clock;
-mod cluster;
+mod cluster_suite;
 mod committed_reads;
 mod conditions;
 mod consume;

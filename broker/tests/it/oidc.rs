@@ -26,7 +26,7 @@ use tonic::Code;
 
 use crate::access::{PASSWORD, SecuredBroker};
 use crate::certs::{TestCa, local};
-use crate::cluster::processes::Process;
+use crate::cluster_suite::processes::Process;
 use crate::harness::*;
 use crate::kafka::KafkaConnection;
 use crate::kafka::sasl::{Failure, Sasl};

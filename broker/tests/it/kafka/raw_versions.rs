@@ -13,7 +13,7 @@ use super::transactions::client::KafkaClient;
 use super::transactions::producer::GROUP;
 use super::versions::offered;
 use super::*;
-use crate::cluster::processes::Process;
+use crate::cluster_suite::processes::Process;
 
 /// A value in Kafka's classic encoding. Unsuffixed integers are `i32`, as are array lengths.
 trait Field {

@@ -18,7 +18,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
-use crate::cluster::nodes::RETRY_BACKOFF;
+use crate::cluster_suite::nodes::RETRY_BACKOFF;
 use crate::harness::soon;
 
 pub(crate) type Stub = PubSubServiceClient<Channel>;

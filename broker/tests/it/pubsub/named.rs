@@ -7,7 +7,7 @@ use highwater_testing::proxy::Proxy;
 use tonic::{Code, Status};
 
 use super::{Stub, Subscriber, event, open, publish, stub};
-use crate::cluster::nodes::{Nodes, stable_leaders};
+use crate::cluster_suite::nodes::{Nodes, stable_leaders};
 use crate::harness::{TestBroker, reason, soon};
 use crate::queues::client::{QUEUE, Queue, TOPIC};
 

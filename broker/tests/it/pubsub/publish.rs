@@ -12,8 +12,8 @@ use tonic::{Code, Request};
 
 use super::{Stub, Subscriber, event, open, publish, request, send, stub};
 use crate::access::{self, SecuredBroker};
-use crate::cluster::nodes::{Nodes, stable_leaders};
-use crate::cluster::processes::Processes;
+use crate::cluster_suite::nodes::{Nodes, stable_leaders};
+use crate::cluster_suite::processes::Processes;
 use crate::harness::{TestBroker, error_metadata, reason, start};
 
 const TOPIC: &str = "orders";

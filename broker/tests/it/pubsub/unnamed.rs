@@ -8,8 +8,8 @@ use highwater_testing::free_address;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::nodes::{Nodes, stable_leaders};
-use crate::cluster::processes::Processes;
+use crate::cluster_suite::nodes::{Nodes, stable_leaders};
+use crate::cluster_suite::processes::Processes;
 use crate::harness::{Clients, TestBroker, position, reason, until};
 use crate::web::{follow, send_request};
 

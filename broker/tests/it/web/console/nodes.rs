@@ -1,7 +1,7 @@
 //! The Nodes page: balancing, moves and maintenance, and the metrics of the same state.
 
 use super::*;
-use crate::cluster::nodes::{Nodes, index_of, stable_leaders};
+use crate::cluster_suite::nodes::{Nodes, index_of, stable_leaders};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn balancing_is_switched_and_a_node_is_drained() {

@@ -23,8 +23,8 @@ use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use crate::cluster::nodes::Nodes;
-use crate::cluster::tls::TestPki;
+use crate::cluster_suite::nodes::Nodes;
+use crate::cluster_suite::tls::TestPki;
 use crate::harness::*;
 use crate::kafka::text;
 

@@ -50,7 +50,7 @@ impl MemberProcess {
     fn start(cluster: &Processes, log: &Path) -> Self {
         let servers: Vec<&str> = cluster.nodes.iter().map(|node| &*node.client_address).collect();
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "cluster::group_faults::member_process", "--ignored"]);
+        command.args(["--exact", "cluster_suite::group_faults::member_process", "--ignored"]);
         command.env(SERVERS, servers.join(",")).env(LOG, log);
         Self(command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap())
     }

@@ -10,7 +10,7 @@ use highwater_broker::config::{Config, InternalTlsSection};
 use highwater_client::{Admin, Auth, Client, NewTopic, Start};
 
 use super::TestPki;
-use crate::cluster::nodes::*;
+use crate::cluster_suite::nodes::*;
 use crate::harness::*;
 
 /// All modes in order; `None` is a node without a certificate.

@@ -1,7 +1,7 @@
 //! A recovery that loses a transaction's marker.
 
 use super::Scenario;
-use crate::cluster::nodes::*;
+use crate::cluster_suite::nodes::*;
 use crate::harness::*;
 use crate::kafka::transactions::client::*;
 use crate::kafka::transactions::configure;

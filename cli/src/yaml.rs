@@ -1,20 +1,27 @@
 //! Writes YAML that every reader parses alike, and that is safe to show on a terminal.
 
-use std::borrow::Cow;
 use std::io;
 
 use highwater_client::escape;
 use serde::{Serialize, Serializer};
 
+/// YAML allows these only as escapes.
+const FORBIDDEN: [char; 3] = ['\u{feff}', '\u{fffe}', '\u{ffff}'];
+
 pub(crate) fn to_string(data: &impl Serialize) -> io::Result<String> {
     let options = serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX };
     let yaml = serde_saphyr::to_string_with_options(data, options).map_err(io::Error::other)?;
-    if let Cow::Borrowed(_) = escape::lines(&yaml) {
+    if escaped(&yaml) == yaml {
         return Ok(yaml);
     }
     // The serializer leaves bidirectional controls in plain scalars, which have no escapes. JSON is
     // YAML in which every string has quotes.
-    Ok(format!("{}\n", escape::lines(&serde_json::to_string_pretty(data)?)))
+    Ok(escaped(&serde_json::to_string_pretty(data)?) + "\n")
+}
+
+fn escaped(text: &str) -> String {
+    let escape = |text: String, it| text.replace(it, &format!("\\u{:04x}", u32::from(it)));
+    FORBIDDEN.into_iter().fold(escape::lines(text).into_owned(), escape)
 }
 
 /// Serializes the value in a JSON text, and keeps the order of its fields.

@@ -30,7 +30,6 @@ use crate::ids::NodeId;
 
 /// A failed request. Clients branch on [`BrokerError::reason`].
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BrokerError {
     /// No topic has this name.
     #[error(

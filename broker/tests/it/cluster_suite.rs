@@ -1,4 +1,4 @@
-//! Three nodes in one process: request forwarding, redirects and leadership transfers.
+//! Several nodes that fail, move or disagree. `cargo test-cluster` runs these.
 
 mod addresses;
 mod any_node;

@@ -9,6 +9,7 @@ use futures::future::join_all;
 use highwater_broker::config::Config;
 use highwater_broker::{Broker, BrokerOptions, StartError};
 use highwater_client::{Client, NewTopic};
+use highwater_storage::StorageError;
 use tempfile::TempDir;
 
 use crate::{free_address, soon};
@@ -94,7 +95,12 @@ impl Nodes {
     /// Starts a node without waiting for it to be ready.
     pub async fn run(&mut self, index: usize) {
         // A child of another test holds this process's old sockets until it executes its program.
-        let is_in_use = |error: &StartError| error.to_string().contains("in use by another");
+        let is_in_use = |error: &StartError| match error {
+            StartError::Config { key, .. } => key.contains("listen"),
+            error => {
+                matches!(error, StartError::Storage { source: StorageError::Locked { .. }, .. })
+            }
+        };
         let start = async {
             loop {
                 match self.try_run(index).await {

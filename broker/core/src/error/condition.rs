@@ -4,7 +4,6 @@ use super::Reason;
 
 /// Why a conditional batch was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ConditionError {
     /// The first record would not get the expected offset.
     #[error("the partition's next offset is {next_offset}, not the expected {expected}")]

@@ -6,7 +6,6 @@ use super::{BrokerError, Reason};
 
 /// Why a request for a mirror or a mirrored topic failed. Each needs an operator's action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MirrorErrorKind {
     /// Only its mirror may change the topic.
     ReadOnlyTopic,

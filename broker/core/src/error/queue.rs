@@ -6,7 +6,6 @@ use super::{BrokerError, Reason};
 
 /// Why a request for a queue failed. Retrying does not help with any of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum QueueErrorKind {
     /// No queue has this name, or it was deleted and created again.
     Unknown,

@@ -6,7 +6,6 @@ use super::{BrokerError, Reason};
 
 /// Why a request to the schema registry failed. Retrying does not help with any of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SchemaErrorKind {
     /// The subject has no versions.
     UnknownSubject,

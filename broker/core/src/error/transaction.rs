@@ -4,7 +4,6 @@ use super::{BrokerError, Reason};
 
 /// Why a transactional request failed. Each protocol has its own code for each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TransactionErrorKind {
     /// The name is not in use, or belongs to another producer ID.
     Unknown,

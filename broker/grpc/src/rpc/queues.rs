@@ -12,7 +12,7 @@ use super::methods::Admission;
 use super::{caller_of, connection_of, response_memory, work};
 use crate::service::queue_change;
 
-/// Stands in for `WorkDelivery.must_drain` in the response to Receive, which cannot gain a field.
+/// Stands in for `WorkDelivery.must_drain` in the response to Receive.
 const MUST_DRAIN_HEADER: &str = "highwater-must-drain";
 /// The metadata by which a worker states that it holds messages.
 const BUSY_HEADER: &str = "highwater-busy";

@@ -230,8 +230,6 @@ pub(super) fn code_for_transaction(error: &BrokerError, knows_producer_fenced: b
     use TransactionErrorKind as Kind;
     let fenced = if knows_producer_fenced { PRODUCER_FENCED } else { INVALID_PRODUCER_EPOCH };
     match error {
-        // The lints fail when a new kind of error is not listed.
-        #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
         BrokerError::Transaction { kind, .. } => match kind {
             Kind::Unknown => INVALID_PRODUCER_ID_MAPPING,
             Kind::Fenced | Kind::Aborted => fenced,
@@ -244,7 +242,6 @@ pub(super) fn code_for_transaction(error: &BrokerError, knows_producer_fenced: b
             Kind::TooManyOpen | Kind::CoordinatorUnavailable | Kind::CoordinatorFenced => {
                 COORDINATOR_NOT_AVAILABLE
             }
-            _ => COORDINATOR_NOT_AVAILABLE,
         },
         BrokerError::ProducerFenced { .. } => fenced,
         BrokerError::NotCoordinator { .. } | BrokerError::NotLeader { .. } => NOT_COORDINATOR,

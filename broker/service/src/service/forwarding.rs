@@ -60,14 +60,14 @@ impl<'a> Forwarding<'a> {
     ) -> Result<T, CallError> {
         let Self { node, mode, timeout } = self;
         match node.call_leader(mode, Some(node.deadline(Some(timeout))), &local, forward).await {
-            Err(error) if had_no_effect(&error) => {}
+            Err(error) if has_missed_leader(&error) => {}
             outcome => return outcome,
         }
         local().await.map_err(Into::into)
     }
 }
 
-fn had_no_effect(error: &CallError) -> bool {
+fn has_missed_leader(error: &CallError) -> bool {
     matches!(error.reason(), Reason::NotLeader | Reason::NotCoordinator | Reason::NotReady)
 }
 

@@ -36,8 +36,6 @@ impl RestError {
     }
 }
 
-// The lints fail when a new kind of error is not listed.
-#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 fn code_of_kind(kind: SchemaErrorKind) -> u16 {
     match kind {
         SchemaErrorKind::UnknownSubject => 40401,
@@ -54,7 +52,6 @@ fn code_of_kind(kind: SchemaErrorKind) -> u16 {
         SchemaErrorKind::Referenced => 42206,
         SchemaErrorKind::InvalidSubject => 42208,
         SchemaErrorKind::TooLarge => 42209,
-        _ => 50001,
     }
 }
 

@@ -2,9 +2,7 @@ import asyncio
 import sys
 import threading
 import time
-from contextlib import contextmanager
 from datetime import UTC, datetime
-from functools import partial
 from itertools import groupby, islice
 from queue import Queue
 from types import SimpleNamespace

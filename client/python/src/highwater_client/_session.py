@@ -251,11 +251,10 @@ class Session:
     def _bound_isolation(self, suspect: Lock, now: float) -> None:
         """Resumes receiving once a suspect is done, or once it seems to hang."""
         window_s = min(self._requests.lock_s, _SUSPECT_WINDOW_S_MAX)
-        if suspect not in self._held or not suspect.is_live:
+        slot = self._running.get(suspect)
+        is_hung = slot is not None and now - slot.started_at > window_s
+        if suspect not in self._held or not suspect.is_live or is_hung:
             self._suspect = None
-        elif slot := self._running.get(suspect):
-            if now - slot.started_at > window_s:
-                self._suspect = None
 
     def _watch(self) -> None:
         if self._closed.wait(_WATCH_S):

@@ -47,10 +47,15 @@ impl Node {
             return reject(format!("node {} is not in this cluster", hello.node_id));
         };
         check_incarnation(&known, hello)?;
-        let (level, cluster) =
-            (hello.feature_level, metadata.feature_level.max(feature_level::MIN));
+        let (level, cluster) = (hello.feature_level, metadata.feature_level);
         if level < cluster {
             return reject(too_old_message(hello.node_id, &hello.version, level, cluster));
+        }
+        if level < feature_level::MIN {
+            let PeerHello { node_id, version, .. } = hello;
+            return reject(format!(
+                "node {node_id} runs version {version}, and only 0.6.0 can run beside this one; stop or upgrade it"
+            ));
         }
         if hello.boot_counter < known.boot_counter {
             return reject(format!(

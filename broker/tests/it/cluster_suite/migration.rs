@@ -73,6 +73,16 @@ async fn migrate_with_faults(release: &str) {
     cluster.nodes[1].ready().await;
     assert_migrated(&cluster, &events).await;
 
+    // A node that returns with the old release keeps no other from starting.
+    switch_to(&mut cluster, Path::new(BROKER));
+    cluster.nodes[2].binary = released_broker(release);
+    cluster.nodes[2].run();
+    let probe = || tokio::net::TcpStream::connect(&cluster.nodes[2].client_address);
+    until("the old node listening", || async { probe().await.is_ok() }).await;
+    cluster.nodes[..2].iter_mut().for_each(Process::run);
+    cluster.nodes[0].ready().await;
+    cluster.nodes[1].ready().await;
+
     // The third node returns, and the rollback to 0.6.0 is still open.
     for binary in [BROKER.into(), released_broker("b7808c6e"), BROKER.into()] {
         switch_to(&mut cluster, &binary);

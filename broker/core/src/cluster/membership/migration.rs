@@ -19,11 +19,17 @@ use crate::cluster::proposals::commands::command;
 use crate::cluster::saved_message::SavedMessage;
 use crate::error::BrokerError;
 
+/// An empty file, which says that the directory has seen the migration. Without it, a node only checks
+/// the others' versions again.
+const MARKER: &str = "migrated";
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whether a data directory's cluster was below the minimum level when the node became a member. It
-/// changes no file, so that an old release can still use the directory.
+/// Whether a data directory's cluster may still be below the minimum level. It changes no file, so that
+/// an old release can still use the directory.
 pub fn may_need_migration(disk: &Arc<dyn Disk>, data_dir: &Path) -> bool {
+    if disk.try_exists(&data_dir.join(MARKER)).is_ok_and(|exists| exists) {
+        return false;
+    }
     let founding = data_dir.join(bootstrap::FILE_NAME);
     // The start reports a file that cannot be read.
     let founding = SavedMessage::<Founding>::open(Arc::clone(disk), founding, bootstrap::MAGIC);
@@ -41,6 +47,14 @@ pub(in crate::cluster) async fn migrate(node: &Node) {
             tracing::warn!(%error, "cannot migrate the cluster's data yet; retrying");
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
+    }
+    let (disk, dir) = (Arc::clone(&node.inner.deps.disk), node.inner.config.data_dir.clone());
+    let mark = move || match may_need_migration(&disk, &dir) {
+        true => disk.create(&dir.join(MARKER), 0).and_then(|_| disk.sync_dir(&dir)),
+        false => Ok(()),
+    };
+    if let Err(error) = node.run_blocking(mark).await {
+        tracing::warn!(%error, "cannot create the file '{MARKER}'");
     }
 }
 

@@ -471,6 +471,16 @@ mod tests {
     }
 
     #[test]
+    fn later_attempt_does_not_hide_that_an_earlier_one_may_have_taken_effect() {
+        for reason in [reason::CONNECTION, reason::NOT_LEADER] {
+            let later = Refusal::local(reason, Code::Unavailable, "nothing was sent");
+            assert!(!later.may_have_been_written());
+            let lost = Refusal::connection("no response");
+            assert!(later.explained_by(Some(lost)).may_have_been_written());
+        }
+    }
+
+    #[test]
     fn calls_can_be_made_from_spawned_tasks() {
         fn send<T: Send>(_: impl Fn(&'static Admin) -> T) {}
         send(|admin| admin.list_topics(false));

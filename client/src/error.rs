@@ -175,15 +175,18 @@ impl Refusal {
 
     /// Replaces a failure to reach a broker with an `earlier` response to the same call. The last
     /// attempt often goes to a node that is down, or has too little time left. An open circuit
-    /// breaker is only the result of earlier failures, so any of them replaces it.
+    /// breaker is only the result of earlier failures, so any of them replaces it. The call may have
+    /// been written if either attempt may have.
     pub(crate) fn explained_by(self, earlier: Option<Self>) -> Self {
         let explains = |earlier: &Self| {
             self.reason() == reason::CIRCUIT_OPEN
                 || (earlier.is_broker_response() && !self.is_broker_response())
         };
-        let Some(mut earlier) = earlier.filter(explains) else { return self };
-        earlier.may_have_been_written |= self.may_have_been_written;
-        earlier
+        let Some(earlier) = earlier else { return self };
+        let may_have_been_written = earlier.may_have_been_written || self.may_have_been_written;
+        let mut refusal = if explains(&earlier) { earlier } else { self };
+        refusal.may_have_been_written = may_have_been_written;
+        refusal
     }
 
     /// Returns false if the broker could not be reached.

@@ -69,19 +69,28 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             }
             let mut topic = None;
             if !config.is_empty() || !unset.is_empty() {
-                confirm_change(session, &admin, &name, &config, &unset).await?;
+                confirm_change(session, &admin, &name, &config, &unset, partitions).await?;
                 let changed = admin.update_topic(&name, config.clone(), unset);
                 topic = Some(session.with_timeout(&context, changed).await?);
             }
+            let in_part = |failure: Failure, changed: &Option<_>| match changed {
+                Some(_) => failure.and_hint("the other changes were made"),
+                None => failure,
+            };
             if let Some(partitions) = partitions {
                 let added = session.change_with_retry(&context, async |admin: Admin| {
                     admin.add_partitions(&name, partitions).await
                 });
-                topic = Some(added.await.map_err(with_limit_hint)?);
+                topic = Some(added.await.map_err(|it| in_part(with_limit_hint(it), &topic))?);
             }
             if let Some(factor) = replication_factor {
                 let changed = admin.set_replication_factor(&name, factor);
-                if session.with_timeout(&context, changed).await? > 0 {
+                if session
+                    .with_timeout(&context, changed)
+                    .await
+                    .map_err(|it| in_part(it, &topic))?
+                    > 0
+                {
                     notice(
                         "the replicas change in the background; 'cluster health --wait' waits for that",
                     );
@@ -150,19 +159,19 @@ async fn preview_change(
     session.preview(&format!("changes topic '{name}'{loss}"))
 }
 
-/// Asks for confirmation before a configuration change that deletes records.
+/// Asks for confirmation before a configuration change that deletes records. Also validates the new
+/// `partitions`, so that their rejection leaves the configuration unchanged.
 async fn confirm_change(
     session: &Session,
     admin: &Admin,
     name: &str,
     set: &[(String, String)],
     unset: &[String],
+    partitions: Option<u32>,
 ) -> Result<(), Failure> {
-    if set.is_empty() && unset.is_empty() {
-        return Ok(());
-    }
     set.iter().for_each(|(key, value)| warn_if_unit_is_missing(name, key, value));
-    let planned = admin.preview_topic_update(name, set.to_vec(), unset.to_vec(), 0);
+    let planned =
+        admin.preview_topic_update(name, set.to_vec(), unset.to_vec(), partitions.unwrap_or(0));
     let deletion = session.with_timeout(&format!("changing '{name}'"), planned).await?.deletion;
     match Loss::for_change(deletion.as_ref()).filter(|loss| loss.is_destructive) {
         Some(loss) => {

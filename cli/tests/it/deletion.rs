@@ -107,6 +107,15 @@ fn shorter_retention_reports_deleted_records_and_needs_consent() {
 }
 
 #[test]
+fn rejected_partition_count_leaves_the_settings_unchanged() {
+    let cluster = Cluster::start();
+    cluster.run_ok(&["topic", "create", "orders", "-p2"]);
+    let alter = ["--yes", "topic", "alter", "orders", "-c", "retention.ms=1000", "-p1"];
+    assert!(!cluster.cli(&alter).status.success());
+    assert_eq!(described(&cluster)["config"]["retention.ms"], "604800000");
+}
+
+#[test]
 fn count_for_a_size_limit_matches_the_actual_deletion() {
     let cluster = Cluster::start_with(|config| config.topics.retention_check_ms = 100);
     orders(&cluster, &["-c", "segment.bytes=1MiB"], &keyed_lines(600, &"x".repeat(10_000)));

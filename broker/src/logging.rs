@@ -28,13 +28,9 @@ const REGROUPED_MODULES: [&str; 3] = ["cluster", "replica", "service"];
 
 /// Sets up logging. `RUST_LOG` takes precedence over `log.level`.
 pub(crate) fn start(config: &Config) {
-    let level = || EnvFilter::new(expand_directives(&config.log.level));
-    let filter = match std::env::var(EnvFilter::DEFAULT_ENV) {
-        Ok(directives) => {
-            EnvFilter::try_new(expand_directives(&directives)).unwrap_or_else(|_| level())
-        }
-        Err(_) => level(),
-    };
+    let overriding = std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|it| !it.is_empty());
+    let filter = overriding.and_then(|it| EnvFilter::try_new(expand_directives(&it)).ok());
+    let filter = filter.unwrap_or_else(|| EnvFilter::new(expand_directives(&config.log.level)));
     // Module paths help only a reader who is debugging, and wants to narrow the filter.
     let is_verbose = filter.max_level_hint().is_none_or(|level| level > LevelFilter::INFO);
     let is_terminal = io::stderr().is_terminal();
@@ -68,7 +64,8 @@ fn expand_directives(directives: &str) -> String {
         .chain(relative.map(str::to_owned))
         .flat_map(|directive| CRATES.map(|name| format!("{name}::{directive}")))
         .collect();
-    expanded.push(directives.to_owned());
+    // A misspelled level is read as a target, and must not silence errors.
+    expanded.extend(["error", directives].map(str::to_owned));
     expanded.join(",")
 }
 

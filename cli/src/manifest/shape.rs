@@ -225,7 +225,7 @@ fn convert(node: &Node, line: usize, shape: Shape) -> Result<Value, Mistake> {
         (Kind::Map(_), Fields(_) | Named(_) | Qualified(_) | Settings | Headers | Map | Any) => {
             convert_entries(node, line, shape)
         }
-        (Kind::Scalar { value, text }, Scalar) if value.is_f64() => {
+        (Kind::Scalar { value, text, .. }, Scalar) if value.is_f64() => {
             Ok(whole_number(text).map_or_else(|| value.clone(), Value::from))
         }
         (Kind::Scalar { value, .. }, Scalar | Any) => Ok(value.clone()),
@@ -240,7 +240,7 @@ fn convert(node: &Node, line: usize, shape: Shape) -> Result<Value, Mistake> {
             let word = words.iter().find(|word| word.eq_ignore_ascii_case(text));
             word.map(|word| Value::from(*word)).ok_or_else(mismatch)
         }
-        (Kind::Scalar { value, text }, Integer(min, max)) => {
+        (Kind::Scalar { value, text, .. }, Integer(min, max)) => {
             let digits = text.trim_suffix(".0").trim().replace('_', "");
             match value.as_i64().or_else(|| digits.parse().ok()).ok_or_else(mismatch)? {
                 number if number < min => Err(mistake(format!("{number} must not be negative"))),

@@ -29,6 +29,8 @@ pub(super) enum Kind {
     Scalar {
         value: Value,
         text: String,
+        /// Whether it is `<<` without quotes.
+        is_merge_key: bool,
     },
     List(Vec<Node>),
     /// In a loaded document, the keys are distinct scalars.
@@ -165,7 +167,14 @@ impl Loader {
             Event::Scalar { value: text, style, anchor_id, tag, .. } => {
                 self.charge(line, self.open.len(), text.len())?;
                 let value = resolve(&text, style, tag.as_deref());
-                (Node { line, kind: Kind::Scalar { value, text: text.into_owned() } }, anchor_id)
+                let is_merge_key = text == MERGE_KEY && matches!(style, ScalarStyle::Plain { .. });
+                (
+                    Node {
+                        line,
+                        kind: Kind::Scalar { value, text: text.into_owned(), is_merge_key },
+                    },
+                    anchor_id,
+                )
             }
             Event::Alias { anchor_id, .. } => {
                 // An anchor is missing only inside its own value, which has no end when it is expanded.
@@ -290,7 +299,9 @@ fn merge(node: &mut Node) -> Result<(), Mistake> {
         }
         merge(value).map_err(|mistake| mistake.under_key(text))?;
     }
-    let Some(at) = entries.iter().position(|(key, _)| key.text() == MERGE_KEY) else {
+    let is_merge =
+        |(key, _): &(Node, Node)| matches!(key.kind, Kind::Scalar { is_merge_key: true, .. });
+    let Some(at) = entries.iter().position(is_merge) else {
         return Ok(());
     };
     let (merge_key, sources) = match entries.remove(at) {
@@ -322,6 +333,12 @@ mod tests {
         let entries = roots[0].get("c").unwrap().entries().iter();
         let found: Vec<_> = entries.map(|(key, it)| (key.text(), it.text(), it.line)).collect();
         assert_eq!(found, [("x", "3", 3), ("y", "1.10", 1), ("z", "2", 2)]);
+    }
+
+    #[test]
+    fn quoted_merge_key_is_a_name() {
+        let exported = crate::yaml::to_string(&serde_json::json!({"<<": {"x": 1}})).unwrap();
+        assert!(load(&exported).unwrap()[0].get("<<").is_some(), "{exported}");
     }
 
     #[test]

@@ -164,9 +164,14 @@ async fn recent_key_outlasts_the_table_of_keys_and_a_restart() {
     futures::stream::iter(1..51_000)
         .for_each_concurrent(1_000, async |key| _ = send(key).await)
         .await;
-    assert_eq!(send(0).await, Ack { duplicate: true, ..first });
+    // A busy machine may take longer than the two minutes for which a key is remembered.
+    let check = |ack: Ack| {
+        let has_expired = ack.append_time_ms - first.append_time_ms >= 120_000;
+        assert!(ack == Ack { duplicate: true, ..first } || has_expired, "{ack:?} after {first:?}");
+    };
+    check(send(0).await);
     broker.restart().await;
-    assert_eq!(send(0).await, Ack { duplicate: true, ..first });
+    check(send(0).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

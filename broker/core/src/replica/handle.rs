@@ -195,8 +195,8 @@ impl PartitionHandle {
         self.shared.reader.log.first_index()
     }
 
-    /// Reads entries to repair another replica: at least one, and about `bytes_max` of payload.
-    /// Also returns this log's commit index and its terms at the end of the range.
+    /// Reads entries to repair another replica: about `bytes_max` of payload, and none only if this
+    /// log ends before them. Also returns its commit index and its terms at the end of the range.
     pub fn entries(
         &self,
         first_index: u64,
@@ -211,7 +211,7 @@ impl PartitionHandle {
         let last_index = reader.last_index();
         let missing = |why: String| BrokerError::NotReady { why };
         if first_index >= end_index || first_index > last_index {
-            return Err(missing(format!("entry {first_index} has not reached this replica yet")));
+            return Ok((Vec::new(), Origin { last_term: None, end_term: None, committed }));
         }
         let entries = match reader.entries(first_index, end_index.min(last_index + 1), bytes_max) {
             Err(error @ StorageError::Compacted { .. }) => return Err(missing(error.to_string())),

@@ -199,6 +199,25 @@ fn a_salvage_loses_only_what_no_replica_has() {
 }
 
 #[test]
+fn replica_that_ends_before_the_damage_is_not_called_unreadable() {
+    let nodes = Nodes::start(3);
+    nodes.run_ok("topic create orders -p1");
+    nodes.produce("produce orders", "first\n");
+    nodes.run_ok("cluster health --wait");
+    nodes.kill(&[2]);
+    ["second\n", "third\n"].iter().for_each(|it| nodes.produce("produce orders", it));
+    // A start empties the append journal, which would otherwise repair the segment.
+    nodes.kill(&[0, 1]);
+    nodes.restart(&[0, 1], || ());
+    nodes.kill(&[0, 1]);
+    nodes.damage(0, "second");
+    nodes.restart(&[0, 2], || ());
+    nodes.until_output("cluster recover --all --dry-run", "damaged events at offset 1");
+    let preview = nodes.run_ok("cluster recover --all --dry-run");
+    assert!(!preview.contains("could not read"), "{preview}");
+}
+
+#[test]
 fn copy_with_the_only_bytes_of_a_salvaged_batch_needs_consent_to_be_deleted() {
     let nodes = Nodes::start(1);
     nodes.run_ok("topic create orders -p 1");

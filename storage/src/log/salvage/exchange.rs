@@ -14,7 +14,8 @@ use crate::log::types::{LogStart, StoredEntry};
 /// What a copy has of a [`Gap`].
 #[derive(Clone, Debug)]
 pub enum Supply {
-    /// Entries from the gap's start on, with the evidence that they belong there.
+    /// Entries from the gap's start on, with the evidence that they belong there. There are none if
+    /// the log ends before the gap.
     Entries(Vec<StoredEntry>, Origin),
     /// It has none of the gap's entries before this index.
     NoneBefore(u64),

@@ -290,6 +290,10 @@ impl Repairs<'_> {
             let (first, last) = (gap.first_index, gap.end_index - 1);
             tracing::debug!(group, first, last, node, "fetching entries for a repair");
             let (entries, origin) = match sources::fetch(self.node, &address, group, gap).await {
+                Ok(Supply::Entries(entries, _)) if entries.is_empty() => {
+                    failures.push((node, FetchFailure::Behind));
+                    continue;
+                }
                 Ok(Supply::Entries(entries, origin)) => (entries, origin),
                 Ok(Supply::NoneBefore(first_index)) => {
                     failures.push((node, FetchFailure::Dropped { first_index }));
@@ -308,8 +312,7 @@ impl Repairs<'_> {
             let outcome;
             (repair, outcome) = supplying.await;
             match outcome {
-                Ok(()) if count > 0 => return (repair, Ok(count)),
-                Ok(()) => failures.push((node, FetchFailure::Behind)),
+                Ok(()) => return (repair, Ok(count)),
                 Err(error) if repair.gap().is_none() => {
                     return (repair, Err(plan::classify_scan_failure(&error.into())));
                 }

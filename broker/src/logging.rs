@@ -29,8 +29,10 @@ const REGROUPED_MODULES: [&str; 3] = ["cluster", "replica", "service"];
 /// Sets up logging. `RUST_LOG` takes precedence over `log.level`.
 pub(crate) fn start(config: &Config) {
     let overriding = std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|it| !it.is_empty());
-    let filter = overriding.and_then(|it| EnvFilter::try_new(expand_directives(&it)).ok());
-    let filter = filter.unwrap_or_else(|| EnvFilter::new(expand_directives(&config.log.level)));
+    let parsed = overriding.map(|it| EnvFilter::try_new(expand_directives(&it))).transpose();
+    let error = parsed.as_ref().err().map(ToString::to_string);
+    let configured = || EnvFilter::new(expand_directives(&config.log.level));
+    let filter = parsed.ok().flatten().unwrap_or_else(configured);
     // Module paths help only a reader who is debugging, and wants to narrow the filter.
     let is_verbose = filter.max_level_hint().is_none_or(|level| level > LevelFilter::INFO);
     let is_terminal = io::stderr().is_terminal();
@@ -51,6 +53,9 @@ pub(crate) fn start(config: &Config) {
                 .init();
         }
     }
+    if let Some(error) = error {
+        tracing::warn!(error, "ignoring RUST_LOG, which is not a level or a filter");
+    }
 }
 
 /// Applies each directive for `highwater_broker::MODULE` to that module in all of [`CRATES`].
@@ -64,8 +69,8 @@ fn expand_directives(directives: &str) -> String {
         .chain(relative.map(str::to_owned))
         .flat_map(|directive| CRATES.map(|name| format!("{name}::{directive}")))
         .collect();
-    // A misspelled level is read as a target, and must not silence errors.
-    expanded.extend(["error", directives].map(str::to_owned));
+    // A misspelled level is read as a target, and must not silence warnings.
+    expanded.extend(["warn", directives].map(str::to_owned));
     expanded.join(",")
 }
 

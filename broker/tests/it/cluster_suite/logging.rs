@@ -22,3 +22,9 @@ async fn span_and_field_directives_affect_only_matching_lines() {
     let logged = logged_with("off,[{file_system}]=info").await;
     assert!(logged.contains("opening the logs") && !logged.contains("stopped"), "{logged}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_filter_is_reported() {
+    let logged = logged_with("warn,raft=nope").await;
+    assert!(logged.contains("ignoring RUST_LOG") && logged.contains("stopped"), "{logged}");
+}

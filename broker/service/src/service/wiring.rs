@@ -35,7 +35,7 @@ impl Service {
         let transactions = TransactionService::new(&shared, &cluster, &offsets);
         let groups = GroupService::new(&shared, &partitions, &consume, &cursors, &transactions);
         let topics = TopicService::new(&shared, &partitions, &cluster);
-        let queues = QueueService::new(&shared, &quotas, &cluster, &consume, &schemas);
+        let queues = QueueService::new(&shared, &quotas, &cluster, &consume, &cursors, &schemas);
         let pubsub = PubSubService::new(&shared, &quotas, &produce, &cursors, &queues);
         let dead_letters = DeadLetterService::new(
             &shared,

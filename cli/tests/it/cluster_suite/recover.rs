@@ -74,6 +74,24 @@ fn one_command_recovers_every_partition_and_health_waits_for_their_replicas() {
 }
 
 #[test]
+fn queue_is_not_created_at_an_end_that_is_unknown() {
+    let nodes = Nodes::start_with(3, |_| {});
+    nodes.run_ok("topic create orders -p 1 -r 1");
+    nodes.move_to("orders", 3);
+    nodes.produce("produce orders", "before\n");
+    nodes.kill(&[2]);
+    assert!(
+        !nodes.run("--timeout 3s queue create jobs --topic orders --from end").status.success()
+    );
+    assert!(!nodes.run_ok("queue list").contains("jobs"));
+
+    nodes.restart(&[2], || ());
+    nodes.run_ok("queue create jobs --topic orders --from end --if-not-exists");
+    nodes.produce("produce orders", "after\n");
+    assert_eq!(nodes.run_ok("consume --queue jobs"), "after\n");
+}
+
+#[test]
 fn recovery_of_the_metadata_leaves_the_queues_of_a_running_partition_alone() {
     let nodes = Nodes::start_with(3, |_| {});
     nodes.run_ok("topic create orders -p 1 -r 1");

@@ -152,6 +152,14 @@ impl QueueView {
         Ok(next)
     }
 
+    /// Replaces the start by `offsets`, except in the partitions that have an offset already.
+    pub fn pin_start(&mut self, offsets: BTreeMap<u32, i64>) {
+        self.start = None;
+        for (partition, offset) in offsets {
+            self.start_offsets.entry(partition).or_insert(offset);
+        }
+    }
+
     /// Returns where the queue starts in a partition. It misses nothing in one that was added later.
     pub fn start_in(&self, partition: u32) -> QueueStart {
         if partition >= self.initial_partitions {

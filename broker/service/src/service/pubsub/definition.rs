@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use highwater_filter::DeliveryFilter;
 use highwater_wire::pubsub::v1::Open;
-use highwater_wire::v1::{self, position::At};
+use highwater_wire::v1;
 
 use super::PubSubService;
 use super::start::parse_start;
@@ -119,12 +119,6 @@ impl PubSubService {
         // A partition without an offset is newer than the cursor, and is read from its start.
         match start {
             None => {}
-            // Each leader would resolve the end only when it starts the queue, and every instance
-            // would have to wait for all of them.
-            Some(StartPosition::At(end @ v1::Position { at: Some(At::End(_)) })) => {
-                request.start_offsets =
-                    self.cursors.open(principal, &open.topic, None, end).await?.next;
-            }
             Some(StartPosition::At(position)) => request.start = Some(position),
             Some(StartPosition::Cursor(cursor)) => {
                 request.start_offsets = self.cursors.rewind_truncated(&cursor).await?.next;
@@ -132,7 +126,9 @@ impl PubSubService {
         }
         match self.queues.define(principal, &request).await {
             // A queue of another topic has taken the name meanwhile.
-            Err(BrokerError::Queue { kind: QueueErrorKind::Exists, .. }) => Ok(false),
+            Err(CallError::Local(BrokerError::Queue { kind: QueueErrorKind::Exists, .. })) => {
+                Ok(false)
+            }
             defined => Ok(defined?.1),
         }
     }

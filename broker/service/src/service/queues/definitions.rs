@@ -17,7 +17,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::{Node, QueueRetention, QueueSettings, QueueView};
 use crate::error::{BrokerError, QueueErrorKind};
 use crate::queues::create_dead_letter_topic;
-use crate::service::{CallError, reject_internal_topic};
+use crate::service::{CallError, Isolation, reject_internal_topic};
 
 /// A validated request to create a queue.
 enum Creation {
@@ -50,12 +50,25 @@ impl QueueService {
         &self,
         principal: &Principal,
         request: &v1::QueueServiceCreateRequest,
-    ) -> Result<(Arc<QueueView>, bool), BrokerError> {
+    ) -> Result<(Arc<QueueView>, bool), CallError> {
         let node = self.authorize_creation(principal, request).await?;
         let mut creation = self.validate_new_queue(request).await?;
         if let Creation::New(queue) = &mut creation {
-            Arc::make_mut(queue).dead_letter_users = DeadLetterRole::Owner.given_to(principal);
+            let queue = Arc::make_mut(queue);
+            queue.dead_letter_users = DeadLetterRole::Owner.given_to(principal);
             self.authorize_retention(principal, queue)?;
+            if let Some(end @ v1::Position { at: Some(At::End(_)) }) = request.start
+                && !request.validate_only
+            {
+                // A leader that looked the end up when it starts the queue would skip what it has
+                // appended since the queue was created.
+                let isolation = match queue.settings.is_uncommitted {
+                    true => Isolation::Uncommitted,
+                    false => Isolation::Committed,
+                };
+                let ends = self.cursors.open_with(principal, &queue.topic, None, end, isolation);
+                queue.pin_start(ends.boxed().await?.next);
+            }
             self.prepare_dead_letter_topic(principal, queue, request.validate_only).await?;
         }
         let (queue, is_new) = self.store_queue(&node, creation, request).await?;
@@ -161,8 +174,8 @@ impl QueueService {
         Err(error)
     }
 
-    /// Waits until every partition has stored the queue's start, so that a queue which starts at
-    /// the end misses nothing that is published afterwards.
+    /// Waits until every partition has stored the queue's start, so that the queue misses nothing
+    /// that is published afterwards.
     async fn started_queue(
         &self,
         queue: &QueueView,

@@ -35,6 +35,7 @@ use super::authorizer::audit_queue::AuditEvent;
 use super::cluster::ClusterService;
 use super::consume::ConsumeService;
 use super::count;
+use super::cursors::CursorService;
 use super::error::invalid;
 use super::fault_hook::Faults;
 use super::invalidation::Invalidation;
@@ -66,6 +67,7 @@ pub struct QueueService {
     quotas: Arc<QuotaService>,
     cluster: Arc<ClusterService>,
     consume: Arc<ConsumeService>,
+    cursors: Arc<CursorService>,
     schemas: Arc<SchemaService>,
     statistics_cache: Invalidation,
     queue_workers: ConnectedWorkers,
@@ -78,6 +80,7 @@ impl QueueService {
         quotas: &Arc<QuotaService>,
         cluster: &Arc<ClusterService>,
         consume: &Arc<ConsumeService>,
+        cursors: &Arc<CursorService>,
         schemas: &Arc<SchemaService>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -93,6 +96,7 @@ impl QueueService {
             quotas: Arc::clone(quotas),
             cluster: Arc::clone(cluster),
             consume: Arc::clone(consume),
+            cursors: Arc::clone(cursors),
             schemas: Arc::clone(schemas),
             statistics_cache: shared.statistics_cache.clone(),
             queue_workers: ConnectedWorkers::default(),

@@ -33,14 +33,14 @@ pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<()
     match subcommand {
         Command::Create { name, topic, from, if_not_exists, settings } => {
             let settings = settings.into_pairs()?;
-            let deletes_events =
-                settings.iter().any(|(key, value)| key == "retention" && value == "acknowledged");
+            let has = |key, value| settings.iter().any(|it| it.0 == key && it.1 == value);
+            let deletes_events = has("retention", "acknowledged");
             let from = from.start()?;
             report_future_time(from);
             if let Start::Offset(_) = from {
                 let admin = session.connect().await?.admin();
                 Bounds::check(session, &admin, &topic, &[], from).await?.report_moves(from);
-            } else if from == Start::Latest {
+            } else if from == Start::Latest && !has("isolation", "uncommitted") {
                 report_open_transactions(&session.connect().await?.admin(), &topic, &[]).await;
             }
             let new = NewQueue::new(&name, topic).settings(settings).start(from);
@@ -252,7 +252,7 @@ async fn browse(
 /// Names the open transactions at which a list of messages has stopped.
 async fn warn_if_held_back(admin: &Admin, name: &str) -> Result<(), Failure> {
     let queue = admin.get_queue(name).await?;
-    if queue.settings.get("isolation").is_some_and(|it| it == "uncommitted") {
+    if is_uncommitted(&queue) {
         return Ok(());
     }
     let ranges: Vec<_> = (0..queue.partitions).map(|partition| (partition, 0..0)).collect();
@@ -400,6 +400,7 @@ async fn seek(
         }
     } else if to == Start::Latest {
         match losses::in_time(admin.get_queue(name)).await {
+            Ok(queue) if is_uncommitted(&queue) => {}
             Ok(queue) => report_open_transactions(&admin, &queue.topic, partition.as_slice()).await,
             Err(failure) => warn_of_unknown_end(&failure),
         }
@@ -428,4 +429,8 @@ async fn delete(session: &Session, name: &str) -> Result<(), Failure> {
     session.with_timeout(&context, admin.delete_queue(name)).await?;
     notice(&format!("deleted queue {name}"));
     output::data(session.format(), &json!({"name": name, "deleted": true}))
+}
+
+fn is_uncommitted(queue: &Queue) -> bool {
+    queue.settings.get("isolation").is_some_and(|it| it == "uncommitted")
 }

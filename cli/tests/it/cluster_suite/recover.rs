@@ -80,9 +80,10 @@ fn queue_is_not_created_at_an_end_that_is_unknown() {
     nodes.move_to("orders", 3);
     nodes.produce("produce orders", "before\n");
     nodes.kill(&[2]);
-    assert!(
-        !nodes.run("--timeout 3s queue create jobs --topic orders --from end").status.success()
-    );
+    for from in ["end", "100", "@2100-01-01T00:00:00Z"] {
+        let line = format!("--timeout 3s queue create jobs --topic orders --from {from}");
+        assert_eq!(nodes.run(&line).status.code(), Some(5), "{from}");
+    }
     assert!(!nodes.run_ok("queue list").contains("jobs"));
 
     nodes.restart(&[2], || ());

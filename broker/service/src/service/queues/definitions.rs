@@ -57,17 +57,10 @@ impl QueueService {
             let queue = Arc::make_mut(queue);
             queue.dead_letter_users = DeadLetterRole::Owner.given_to(principal);
             self.authorize_retention(principal, queue)?;
-            if let Some(end @ v1::Position { at: Some(At::End(_)) }) = request.start
-                && !request.validate_only
-            {
-                // A leader that looked the end up when it starts the queue would skip what it has
-                // appended since the queue was created.
-                let isolation = match queue.settings.is_uncommitted {
-                    true => Isolation::Uncommitted,
-                    false => Isolation::Committed,
-                };
-                let ends = self.cursors.open_with(principal, &queue.topic, None, end, isolation);
-                queue.pin_start(ends.boxed().await?.next);
+            if !request.validate_only {
+                self.pin_start(principal, queue, request.start.and_then(|it| it.at))
+                    .boxed()
+                    .await?;
             }
             self.prepare_dead_letter_topic(principal, queue, request.validate_only).await?;
         }
@@ -78,6 +71,33 @@ impl QueueService {
             self.audit_queue(principal, Operation::CREATE, &queue.name, change);
         }
         Ok((queue, is_new))
+    }
+
+    /// Replaces a start that may be the end of a log by offsets. A leader that looked the end up when
+    /// it starts the queue would skip what it has appended since the queue was created.
+    async fn pin_start(
+        &self,
+        principal: &Principal,
+        queue: &mut QueueView,
+        start: Option<At>,
+    ) -> Result<(), CallError> {
+        let (at, offset_max) = match start {
+            Some(at @ At::End(_)) => (at, i64::MAX),
+            Some(at @ At::TimestampMs(time_ms)) if time_ms > self.clock.wall_ms() => (at, i64::MAX),
+            Some(At::Offset(offset)) => (At::End(v1::position::End {}), offset),
+            _ => return Ok(()),
+        };
+        // An offset may be behind an open transaction.
+        let isolation = match queue.settings.is_uncommitted || offset_max < i64::MAX {
+            true => Isolation::Uncommitted,
+            false => Isolation::Committed,
+        };
+        let position = v1::Position { at: Some(at) };
+        let found = self.cursors.open_with(principal, &queue.topic, None, position, isolation);
+        let mut offsets = found.await?.next;
+        offsets.values_mut().for_each(|offset| *offset = offset_max.min(*offset));
+        queue.pin_start(offsets);
+        Ok(())
     }
 
     /// Creates a queue without checking permissions, and without its dead-letter topic.

@@ -81,7 +81,7 @@ fn queue_is_not_created_at_an_end_that_is_unknown() {
     nodes.produce("produce orders", "before\n");
     nodes.kill(&[2]);
     for from in ["end", "100", "@2100-01-01T00:00:00Z"] {
-        let line = format!("--timeout 3s queue create jobs --topic orders --from {from}");
+        let line = format!("queue create jobs --topic orders --from {from} --timeout 3s");
         assert_eq!(nodes.run(&line).status.code(), Some(5), "{from}");
     }
     assert!(!nodes.run_ok("queue list").contains("jobs"));
